@@ -37,6 +37,9 @@ extension ImageUser {
     let remarks = try await index.purge(kind)
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
+    if kind == .erasure, cache.folder.isEnabled {
+      try await watch.ask(master, CallOptions(timeout: .seconds(30)))
+    }
     try await cache.purge(keepingCurrentIn: kind == .erasure ? snapshot.index : nil)
     openFrames.removeAll()
     guard snapshot.isComplete else {

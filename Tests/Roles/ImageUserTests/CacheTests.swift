@@ -131,6 +131,40 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  /// An entry that is opened and found damaged leaves the cache. So damage shows what was opened.
+  @Test func anErasureOpensNoUnchangedObjectOfTheCache() async throws {
+    let fixture = try await UserFixture.caching()
+    let erased = try await fixture.store(scan(1, patient: 1))
+    let other = try await fixture.store(scan(2, patient: 2))
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    _ = try await fixture.frame(.id(other.bytes))
+    await eventually { ((try? fixture.cachedFiles) ?? []).contains { $0.contains(".record") } }
+    _ = try await fixture.user.followMasters()
+    let records = try fixture.cachedFiles.filter { $0.contains(".record") }
+    for path in records { try Runtime.disk.write([0], to: path) }
+    try await fixture.network.erase([erased.bytes])
+    _ = try await fixture.user.purge(erasuresOf: ["main"])
+    #expect(records.allSatisfy(Runtime.disk.exists))
+    await fixture.stop()
+  }
+
+  @Test func aRowThatWasOutdatedLongBeforeAnErasureLeavesTheCache() async throws {
+    let fixture = try await UserFixture.caching()
+    let id = try await fixture.store(scan(1, patient: 1), labels: ["note": "old"])
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    _ = try await fixture.frame(.id(id.bytes))
+    await eventually { ((try? fixture.cachedFiles) ?? []).contains { $0.contains(".record") } }
+    let labels = try await fixture.site.view(of: id).record.rows.filter { $0.kind == .labels }
+    try await fixture.site.label(
+      #require(Subject(labels.first?.id ?? [])), [Label(key: "note", value: "new")])
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    _ = try await fixture.user.followMasters()
+    #expect(try fixture.cachedFiles != [])
+    _ = try await fixture.user.purge(erasuresOf: ["main"])
+    #expect(try fixture.cachedFiles == [])
+    await fixture.stop()
+  }
+
   @Test func anAnswerThatAChangeHasOvertakenIsNotKept() async throws {
     let fixture = try await UserFixture.caching()
     let id = try await fixture.store(scan(1, patient: 1))

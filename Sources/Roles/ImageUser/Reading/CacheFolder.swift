@@ -128,9 +128,9 @@ final class CacheFolder: Sendable {
   /// now.
   func object(of file: FileID) -> ObjectID? { state.withLock { $0.objects[file] } }
 
-  /// Returns the names of each object's entries, after the writes that have begun.
-  func entries() async -> [ObjectID: [Name]] {
-    await writer.run { self.state.withLock { $0.folders.mapValues { Array($0.sizes.keys) } } }
+  /// Returns the names of an object's entries, after the writes that have begun.
+  func entries(of object: ObjectID) async -> [Name] {
+    await writer.run { self.state.withLock { $0.folders[object]?.sizes.map(\.key) ?? [] } }
   }
 
   /// Opens an entry, or only a range of it. Unless `isUse`, that neither counts as a hit nor delays
@@ -247,10 +247,11 @@ final class CacheFolder: Sendable {
 
   func remove(_ object: ObjectID) async { await writer.run { self.drop(object) } }
 
-  /// Removes everything but these objects, and returns when the removal is durable.
-  func removeAll(except kept: Set<ObjectID>) async throws {
+  /// Removes the unwanted objects and what earlier removals have left, and returns when that is
+  /// durable.
+  func removeDurably(where isUnwanted: @escaping @Sendable (ObjectID) -> Bool) async throws {
     try await writer.run { [self] in
-      Set(objects).subtracting(kept).forEach(drop)
+      objects.filter(isUnwanted).forEach(drop)
       let left = Set(objects.map(\.description))
       // The folder itself may be a mount point.
       guard Runtime.disk.exists(path) else { return }

@@ -13,9 +13,19 @@ final class ObjectCache: Sendable {
   let reviewWakeup = Wakeup()
   private let site: String
   private let keys: KeySource
-  /// The changed objects of the folder that were not yet checked against the catalogue, with their
-  /// revisions.
-  private let pendingReview = Locked<[ObjectID: UInt64]>([:])
+  private let doubts: Locked<Doubts>
+
+  /// The objects that may differ from the catalogue. An erasure looks at no others.
+  private struct Doubts {
+    /// The changed objects that were not yet checked against the catalogue, with their revisions.
+    var pending: [ObjectID: UInt64] = [:]
+    /// The objects whose saved records may have former rows. They still serve in an outage.
+    var outdated: Set<ObjectID>
+    /// The number of writes that are under way for each object.
+    var writes: [ObjectID: Int] = [:]
+
+    var all: Set<ObjectID> { outdated.union(pending.keys).union(writes.keys) }
+  }
 
   private static let keyUse = "SFMedIR/cache/1"
   private static let keyVersions = 4
@@ -26,6 +36,7 @@ final class ObjectCache: Sendable {
     self.site = site
     self.keys = keys
     known = Locked(KnownObjects(site: site))
+    doubts = Locked(Doubts(outdated: Set(folder.objects)))
   }
 
   var revision: UInt64 { known.withLock { $0.revision } }
@@ -42,17 +53,23 @@ final class ObjectCache: Sendable {
 
   private func markForReview(_ ids: [ObjectID]) {
     let cached = ids.filter(folder.has)
-    pendingReview.withLock { [revision] in for id in cached { $0[id] = revision } }
+    doubts.withLock { [revision] in for id in cached { $0.pending[id] = revision } }
     if !cached.isEmpty { reviewWakeup.signal() }
   }
 
-  /// Removes the changed objects that are gone or withheld, or have lost a file.
+  /// Removes the changed objects that are gone or withheld, or have lost a file, and notes which of
+  /// the others have former rows.
   ///
   /// - Parameter index: has all changes up to the revision.
   func review(by index: CatalogueIndex, through revision: UInt64) async throws {
-    for (id, changedAt) in pendingReview.withLock({ $0 }) where changedAt <= revision {
+    for (id, changedAt) in doubts.withLock({ $0.pending }) where changedAt <= revision {
       if try await !Self.isWhole(id, in: index) { await folder.remove(id) }
-      pendingReview.withLock { if $0[id] == changedAt { $0[id] = nil } }
+      let isOutdated = try await !hasCurrentRows(id, in: index)
+      doubts.withLock { doubts in
+        guard doubts.pending[id] == changedAt else { return }
+        doubts.pending[id] = nil
+        if isOutdated { doubts.outdated.insert(id) } else { doubts.outdated.remove(id) }
+      }
     }
   }
 
@@ -70,20 +87,23 @@ final class ObjectCache: Sendable {
   /// Durably removes all objects except those that the index has with all their files, and with the
   /// rows that the folder has. A former row can name an erased patient.
   ///
-  /// - Parameter index: nil to keep nothing.
+  /// - Parameter index: nil to keep nothing. Otherwise the erasure's changes must have been noted.
   func purge(keepingCurrentIn index: CatalogueIndex?) async throws {
     // This also refuses the writes of answers that are on their way.
     known.withLock { $0.forget(nil) }
-    var kept: Set<ObjectID> = []
+    var unwanted = doubts.withLock { $0.all }
     if let index {
-      for (id, names) in await folder.entries() {
-        guard try await Self.isWhole(id, in: index), let records = await records(among: names),
-          try await index.hasRows(of: records, of: id)
-        else { continue }
-        kept.insert(id)
+      for id in unwanted where try await Self.isWhole(id, in: index) {
+        if try await hasCurrentRows(id, in: index) { unwanted.remove(id) }
       }
     }
-    try await folder.removeAll(except: kept)
+    try await folder.removeDurably { [unwanted] in index == nil || unwanted.contains($0) }
+    doubts.withLock { $0.outdated = $0.outdated.filter(folder.has) }
+  }
+
+  private func hasCurrentRows(_ id: ObjectID, in index: CatalogueIndex) async throws -> Bool {
+    guard let records = await records(among: folder.entries(of: id)) else { return false }
+    return records.isEmpty ? true : try await index.hasRows(of: records, of: id)
   }
 
   /// Returns the records in these entries, or nil if one does not open.
@@ -112,8 +132,16 @@ final class ObjectCache: Sendable {
     @Sendable func isUnchanged(_ id: ObjectID) -> Bool {
       known.withLock { $0.isUnchanged(id, since: revision) }
     }
+    let objects = Set(entries.map(\.name.object))
+    doubts.withLock { for id in objects { $0.writes[id, default: 0] += 1 } }
     await folder.write(entries, if: isUnchanged)
-    markForReview(Set(entries.map(\.name.object)).filter { !isUnchanged($0) })
+    // New records may have replaced the outdated ones.
+    let renewed = entries.filter { $0.name.part.hasPrefix(Self.recordPart) }.map(\.name.object)
+    let outdated = doubts.withLock { renewed.filter($0.outdated.contains) }
+    markForReview(objects.filter { !isUnchanged($0) } + outdated)
+    doubts.withLock {
+      for id in objects { $0.writes[id] = $0.writes[id].flatMap { $0 > 1 ? $0 - 1 : nil } }
+    }
   }
 
   // MARK: Records
@@ -185,7 +213,7 @@ final class ObjectCache: Sendable {
   /// Returns the saved list of an own object, or the saved record of one file. Both may be
   /// outdated.
   func savedRecords(of object: ObjectID, file: FileID? = nil) async -> [ObjectRecord] {
-    guard pendingReview.withLock({ $0[object] == nil }),
+    guard doubts.withLock({ $0.pending[object] == nil }),
       let (name, key) = savedName(of: object, file: file),
       let bytes = await folder.read(name, key: key.derived(for: Self.keyUse))
     else { return [] }
