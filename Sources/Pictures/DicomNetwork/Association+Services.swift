@@ -89,9 +89,11 @@ extension Association {
   ///   - tls: the TLS context, and the host name that the peer's certificate must have; nil
   ///     connects without encryption.
   ///   - timeout: the default limit of each wait for the peer.
+  ///   - onConnection: runs when the connection stands, before the peer is asked to accept it.
   package static func with<Value>(
     _ request: Negotiation, at address: Address, tls: (context: TLSContext, name: String)? = nil,
-    loop: EventLoop, timeout: Duration, _ body: (Association) async throws -> Value
+    loop: EventLoop, timeout: Duration, onConnection: () async -> Void = {},
+    _ body: (Association) async throws -> Value
   ) async throws -> Value {
     let connector = SocketConnector(address: address, tls: tls?.context)
     let endpoints: [Endpoint] = try await withCheckedThrowingContinuation { continuation in
@@ -104,6 +106,8 @@ extension Association {
       let association: Association
       do {
         association = try await connect(connector, to: endpoint, loop, timeout)
+        try await association.connected()
+        await onConnection()
         try await association.negotiate(request, name: tls?.name)
       } catch {
         failure = error as? AssociationError ?? .transport("\(error)")
@@ -134,7 +138,6 @@ extension Association {
   }
 
   private func negotiate(_ request: Negotiation, name: String?) async throws {
-    try await connected()
     if let name, await !peerHasName(name) {
       abort()
       throw AssociationError.transport("the peer's certificate is not for \(name)")

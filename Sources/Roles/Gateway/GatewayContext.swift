@@ -105,13 +105,13 @@ final class GatewayContext: Sendable {
   /// Runs the body with a new association to a PACS.
   func call<Value>(
     _ pacs: PACSPeer, proposing syntaxes: [Syntax], providing: [String] = [],
-    _ body: (Association) async throws -> Value
+    onConnection: () async -> Void = {}, _ body: (Association) async throws -> Value
   ) async throws -> Value {
     try await Association.with(
       Negotiation(
         from: settings.title, to: pacs.title, proposing: syntaxes, providing: providing),
       at: pacs.address, tls: pacs.caller.tlsName.flatMap { name in tls.map { ($1, name) } },
-      loop: loop, timeout: settings.timeout, body)
+      loop: loop, timeout: settings.timeout, onConnection: onConnection, body)
   }
 }
 

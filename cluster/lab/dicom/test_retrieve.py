@@ -158,6 +158,14 @@ def test_a_cancellation_ends_each_operation(sites, station):
         assert status.NumberOfRemainingSuboperations == 150 - len(station.received)
 
 
+@pytest.mark.short
+def test_a_move_answers_before_its_first_object(sites, station):
+    sites.upload(objects := tiny_series(2))
+    station.move(naming(objects[0], "SERIES"))
+    assert [counts(status) for status, _ in station.responses] == [
+        (0xFF00, 0, 0, 0), (0xFF00, 1, 0, 0), (0, 2, 0, 0)]
+
+
 def test_objects_that_cannot_be_read_count_as_failed(lab):
     sites = Sites(lab)
     sites.cluster.without_cache().up()

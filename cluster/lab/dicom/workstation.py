@@ -91,7 +91,8 @@ class Workstation:
                           evt_handlers=[(evt.EVT_C_STORE, self._store)])
         try:
             with self._associated([(model,)]) as association:
-                return list(association.send_c_move(query, to, model))[-1]
+                self.responses = list(association.send_c_move(query, to, model))
+                return self.responses[-1]
         finally:
             node.shutdown()
 

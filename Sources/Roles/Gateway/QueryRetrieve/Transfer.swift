@@ -57,7 +57,7 @@ final class Transfer {
         syntaxes += new
         return true
       }.count
-      try await context.call(destination, proposing: syntaxes) { peer in
+      try await context.call(destination, proposing: syntaxes, onConnection: announce) { peer in
         // After a cancellation, the association is released and not aborted.
         do {
           try await send(count, to: peer, originator: originator) { _ in true }
@@ -65,6 +65,10 @@ final class Transfer {
       }
     }
   }
+
+  /// Tells the requester how many objects will come. A requester with one thread, such as movescu,
+  /// looks for the new connection only after a response, or once in a second.
+  private func announce() async { try? await requester.respond(.pending, counts: counts) }
 
   func conclude() async throws {
     var counts = counts
