@@ -46,8 +46,9 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
 
   /// Parses names of roles that are joined by "+" or ",". Returns nil if one is unknown.
   public static func parse(_ names: String) -> Set<Role>? {
-    let parts = names.split(omittingEmptySubsequences: false) { $0 == "+" || $0 == "," }
-    let roles = parts.compactMap { Role(rawValue: String($0)) }
+    let parts = names.utf8.split(
+      omittingEmptySubsequences: false, whereSeparator: "+,".utf8.contains)
+    let roles = parts.compactMap { Role(rawValue: String(Substring($0))) }
     return roles.count == parts.count ? Set(roles) : nil
   }
 }

@@ -76,7 +76,7 @@ struct GrayPixels: Sendable {
     guard isHounsfield else { return Frame(measured: displayed(), geometry, exclusion: exclusion) }
     let measured = hounsfield(through: Hounsfield.fraction)
     let air = Hounsfield.airLevel
-    let isAir = measured.samples.lazy.filter { $0 > air }.dropFirst(values.count / 1000).isEmpty
+    let isAir = measured.samples.reduce(0) { $0 &+ ($1 > air ? 1 : 0) } <= values.count / 1000
     return Frame(measured: measured, geometry, exclusion: isAir ? exclusion ?? .blank : exclusion) {
       display(for: GrayRange(black: -1000, white: 3000)).map { display in
         [hounsfield { isInverted ? 1 - display($0) : display($0) }]

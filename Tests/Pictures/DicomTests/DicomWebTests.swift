@@ -75,6 +75,11 @@ import Testing
     #expect(throws: InvalidKey.self) { try [MatchingKey([tag], [value])].checked(joinsTimes: true) }
   }
 
+  @Test func aKeywordDoesNotEndAtAZeroByte() {
+    for _ in 0..<2 { #expect(DataDictionary.tag(named: "PatientName") == .patientName) }
+    #expect(DataDictionary.tag(named: "PatientName\0x") == nil)
+  }
+
   @Test(arguments: [false, true]) func aNightLiesOnlyInAJoinedInterval(joins: Bool) throws {
     let keys = try [
       MatchingKey([.studyDate], ["20260301-20260302"]), MatchingKey([.studyTime], ["08-17"]),

@@ -37,9 +37,9 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
   public init?(uri: String) {
     let scheme = "sfmedir://"
     guard uri.hasPrefix(scheme) else { return nil }
-    let parts = uri.dropFirst(scheme.count).split(
-      separator: "/", omittingEmptySubsequences: false
-    ).map(String.init)
+    let parts = uri.utf8.dropFirst(scheme.utf8.count).split(
+      separator: UInt8(ascii: "/"), omittingEmptySubsequences: false
+    ).map { String(Substring($0)) }
     guard parts.count == 4, let roles = Role.parse(parts[2]) else { return nil }
     let isMain = parts[1] == Self.mainSite
     self.init(

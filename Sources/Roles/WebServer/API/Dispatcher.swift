@@ -163,11 +163,13 @@ struct Dispatcher {
   private func route(_ request: HTTPRequest) async -> HTTPResponse {
     let method = request.method == "HEAD" ? "GET" : request.method
     if method == "GET", let file = PageFiles.response(for: request.path) { return file }
-    var path = request.path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+    var path = request.path.utf8.split(
+      separator: UInt8(ascii: "/"), omittingEmptySubsequences: false
+    )
+    .dropFirst().map(Substring.init)
     // Clients of DICOMweb join their root and a path with one slash too many.
     if request.path.hasPrefix(DicomWebRoutes.root + "/") { path.removeAll(where: \.isEmpty) }
-    let parts = Array(path)
-    let found = Route.all.compactMap { route in route.names(in: parts).map { (route, $0) } }
+    let found = Route.all.compactMap { route in route.names(in: path).map { (route, $0) } }
     guard let (route, names) = found.first(where: { $0.0.method == method }) else {
       if found.isEmpty {
         let advice = "DICOMweb begins at \(DicomWebRoutes.root)/studies."

@@ -23,11 +23,15 @@ public struct PatientTraits: Hashable, Sendable {
     isUnidentified = scripts.contains { Placeholders.isForEmergency(name: $0) }
     isOfNewborn = scripts.contains(where: Placeholders.isForNewborn)
     // Devices without umlauts write Mueller for Müller.
-    names = scripts.map { words in
-      Set(
-        words.map {
-          $0.replacing("ae", with: "a").replacing("oe", with: "o").replacing("ue", with: "u")
-        })
+    names = scripts.map { Set($0.map(Self.withoutUmlauts)) }
+  }
+
+  /// Returns the word without each "e" that follows "a", "o" or "u".
+  private static func withoutUmlauts(_ word: String) -> String {
+    var last: Character?
+    return word.filter { letter in
+      defer { last = letter }
+      return letter != "e" || last != "a" && last != "o" && last != "u"
     }
   }
 
