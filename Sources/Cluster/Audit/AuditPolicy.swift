@@ -111,7 +111,7 @@ enum AuditPolicy {
     MasterCloudMethods.listRecords.name: ("listed", .query),
     PacsGatewayMethods.retryRefused.name: ("retried objects", .updated),
     PacsGatewayMethods.discardRefused.name: ("discarded objects", .deleted),
-    PacsGatewayMethods.syncDay.name: ("searched PACS", .query),
+    PacsGatewayMethods.comparePacs.name: ("searched PACS", .query),
     PacsGatewayMethods.sendInstance.name: ("sent to PACS", .sent),
     WebServerMethods.makeLink.name: ("made a link", .security),
     WebServerMethods.admit.name: ("admitted logins", .security),

@@ -26,6 +26,7 @@ public final class SelfCheck: Sendable {
   private let needs = Locked<[Need]>([])
   private let lastFindings = Locked(Findings())
   private let countUnsafeFiles = Locked<@Sendable () -> UnsafeFiles?>({ nil })
+  private let describeMirrors = Locked<@Sendable () -> [MirrorStatus]>({ [] })
   /// Why the last routine call to the masters has failed, or empty.
   let mastersProblem = Locked("")
 
@@ -56,6 +57,11 @@ public final class SelfCheck: Sendable {
   /// Lets the daemon report the files that it has acknowledged, and that only its own disk has.
   public func reportUnsafeFiles(_ count: @escaping @Sendable () -> UnsafeFiles) {
     countUnsafeFiles.withLock { $0 = count }
+  }
+
+  /// Lets a gateway report how far it has mirrored each PACS.
+  public func reportMirrors(_ describe: @escaping @Sendable () -> [MirrorStatus]) {
+    describeMirrors.withLock { $0 = describe }
   }
 
   var unsafeFiles: UnsafeFiles? { countUnsafeFiles.withLock { $0() } }
@@ -123,6 +129,7 @@ public final class SelfCheck: Sendable {
       problem: problems.first { !$0.isEmpty } ?? "", alarms: open.map(\.action),
       hasLoss: open.contains(where: \.isLoss), unsafeFiles: unsafeFiles)
     verdict.stillServes = findings.stillServes && ofMasters.isEmpty
+    verdict.mirrors = describeMirrors.withLock { $0() }
     return verdict
   }
 }

@@ -78,7 +78,7 @@ extension PermissionTable {
       PacsGatewayMethods.gatewayStatus.name: [.uploader, .admin, .operator],
       PacsGatewayMethods.retryRefused.name: [.uploader, .admin],
       PacsGatewayMethods.discardRefused.name: [.uploader],
-      PacsGatewayMethods.syncDay.name: [.uploader],
+      PacsGatewayMethods.comparePacs.name: [.uploader],
       PacsGatewayMethods.sendInstance.name: [.uploader],
 
       WebServerMethods.makeLink.name: [.reader, .researcher, .uploader],

@@ -79,6 +79,18 @@ void   sfmedir__v1__unsafe_files__init
   static const Sfmedir__V1__UnsafeFiles init_value = SFMEDIR__V1__UNSAFE_FILES__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__mirror_status__init
+                     (Sfmedir__V1__MirrorStatus         *message)
+{
+  static const Sfmedir__V1__MirrorStatus init_value = SFMEDIR__V1__MIRROR_STATUS__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__mirror_year__init
+                     (Sfmedir__V1__MirrorYear         *message)
+{
+  static const Sfmedir__V1__MirrorYear init_value = SFMEDIR__V1__MIRROR_YEAR__INIT;
+  *message = init_value;
+}
 #define sfmedir__v1__empty__field_descriptors NULL
 #define sfmedir__v1__empty__field_indices_by_name NULL
 #define sfmedir__v1__empty__number_ranges NULL
@@ -1085,6 +1097,316 @@ const ProtobufCMessageDescriptor sfmedir__v1__unsafe_files__descriptor =
   sfmedir__v1__unsafe_files__field_indices_by_name,
   1,  sfmedir__v1__unsafe_files__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__unsafe_files__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__mirror_status__field_descriptors[18] =
+{
+  {
+    "pacs",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, pacs),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "hours",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, hours),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_paused",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, is_paused),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "problem",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "lag_seconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, lag_seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_behind",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, is_behind),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "compared_at_milliseconds",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, compared_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rounds",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, rounds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waiting_studies",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, waiting_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "missing_objects",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, missing_objects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "incomplete_days",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, incomplete_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "bytes_per_second",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, bytes_per_second),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies_per_hour",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, studies_per_hour),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "expected_end_milliseconds",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, expected_end_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "undated",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, undated),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "undated_studies",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorStatus, undated_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "years",
+    18,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__MirrorStatus, n_years),
+    offsetof(Sfmedir__V1__MirrorStatus, years),
+    &sfmedir__v1__mirror_year__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__mirror_status__field_indices_by_name[] = {
+  12,   /* field[12] = bytes_per_second */
+  6,   /* field[6] = compared_at_milliseconds */
+  14,   /* field[14] = expected_end_milliseconds */
+  1,   /* field[1] = hours */
+  11,   /* field[11] = incomplete_days */
+  5,   /* field[5] = is_behind */
+  2,   /* field[2] = is_paused */
+  4,   /* field[4] = lag_seconds */
+  10,   /* field[10] = missing_objects */
+  0,   /* field[0] = pacs */
+  3,   /* field[3] = problem */
+  7,   /* field[7] = rounds */
+  8,   /* field[8] = studies */
+  13,   /* field[13] = studies_per_hour */
+  15,   /* field[15] = undated */
+  16,   /* field[16] = undated_studies */
+  9,   /* field[9] = waiting_studies */
+  17,   /* field[17] = years */
+};
+static const ProtobufCIntRange sfmedir__v1__mirror_status__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 18 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__mirror_status__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MirrorStatus",
+  "MirrorStatus",
+  "Sfmedir__V1__MirrorStatus",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MirrorStatus),
+  18,
+  sfmedir__v1__mirror_status__field_descriptors,
+  sfmedir__v1__mirror_status__field_indices_by_name,
+  1,  sfmedir__v1__mirror_status__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__mirror_status__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__mirror_year__field_descriptors[2] =
+{
+  {
+    "year",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorYear, year),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "days",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorYear, days),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__mirror_year__field_indices_by_name[] = {
+  1,   /* field[1] = days */
+  0,   /* field[0] = year */
+};
+static const ProtobufCIntRange sfmedir__v1__mirror_year__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__mirror_year__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MirrorYear",
+  "MirrorYear",
+  "Sfmedir__V1__MirrorYear",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MirrorYear),
+  2,
+  sfmedir__v1__mirror_year__field_descriptors,
+  sfmedir__v1__mirror_year__field_indices_by_name,
+  1,  sfmedir__v1__mirror_year__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__mirror_year__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[8] =

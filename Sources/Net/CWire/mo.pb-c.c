@@ -91,6 +91,18 @@ void   sfmedir__v1__listed_study__init
   static const Sfmedir__V1__ListedStudy init_value = SFMEDIR__V1__LISTED_STUDY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__listed_series__init
+                     (Sfmedir__V1__ListedSeries         *message)
+{
+  static const Sfmedir__V1__ListedSeries init_value = SFMEDIR__V1__LISTED_SERIES__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__stored_study__init
+                     (Sfmedir__V1__StoredStudy         *message)
+{
+  static const Sfmedir__V1__StoredStudy init_value = SFMEDIR__V1__STORED_STUDY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message)
 {
@@ -1955,7 +1967,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descriptors[6] =
 {
   {
     "study_uid",
@@ -1993,16 +2005,56 @@ static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "accession",
+    55,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, accession),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "description",
+    56,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, description),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series",
+    57,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListedStudy, n_series),
+    offsetof(Sfmedir__V1__ListedStudy, series),
+    &sfmedir__v1__listed_series__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__listed_study__field_indices_by_name[] = {
+  3,   /* field[3] = accession */
   1,   /* field[1] = date */
+  4,   /* field[4] = description */
   2,   /* field[2] = patient */
+  5,   /* field[5] = series */
   0,   /* field[0] = study_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__listed_study__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__listed_study__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 55, 3 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
 {
@@ -2012,14 +2064,168 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
   "Sfmedir__V1__ListedStudy",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListedStudy),
-  3,
+  6,
   sfmedir__v1__listed_study__field_descriptors,
   sfmedir__v1__listed_study__field_indices_by_name,
-  1,  sfmedir__v1__listed_study__number_ranges,
+  2,  sfmedir__v1__listed_study__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__listed_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_series__field_descriptors[2] =
+{
+  {
+    "series_uid",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedSeries, series_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_uids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ListedSeries, n_instance_uids),
+    offsetof(Sfmedir__V1__ListedSeries, instance_uids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__listed_series__field_indices_by_name[] = {
+  1,   /* field[1] = instance_uids */
+  0,   /* field[0] = series_uid */
+};
+static const ProtobufCIntRange sfmedir__v1__listed_series__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListedSeries",
+  "ListedSeries",
+  "Sfmedir__V1__ListedSeries",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListedSeries),
+  2,
+  sfmedir__v1__listed_series__field_descriptors,
+  sfmedir__v1__listed_series__field_indices_by_name,
+  1,  sfmedir__v1__listed_series__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__listed_series__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_study__field_descriptors[6] =
+{
+  {
+    "files",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredStudy, files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_intact",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredStudy, is_intact),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "differences",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredStudy, differences),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instances",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StoredStudy, n_instances),
+    offsetof(Sfmedir__V1__StoredStudy, instances),
+    &sfmedir__v1__instance_state__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredStudy, removed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_series",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__StoredStudy, n_removed_series),
+    offsetof(Sfmedir__V1__StoredStudy, removed_series),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__stored_study__field_indices_by_name[] = {
+  2,   /* field[2] = differences */
+  0,   /* field[0] = files */
+  3,   /* field[3] = instances */
+  1,   /* field[1] = is_intact */
+  4,   /* field[4] = removed */
+  5,   /* field[5] = removed_series */
+};
+static const ProtobufCIntRange sfmedir__v1__stored_study__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__stored_study__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoredStudy",
+  "StoredStudy",
+  "Sfmedir__V1__StoredStudy",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoredStudy),
+  6,
+  sfmedir__v1__stored_study__field_descriptors,
+  sfmedir__v1__stored_study__field_indices_by_name,
+  1,  sfmedir__v1__stored_study__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_study__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[7] =
 {
   {
     "instance_uids",
@@ -2081,19 +2287,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "compared",
+    55,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckInstancesRequest, n_compared),
+    offsetof(Sfmedir__V1__CheckInstancesRequest, compared),
+    &sfmedir__v1__listed_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reads_content",
+    56,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckInstancesRequest, reads_content),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_request__field_indices_by_name[] = {
+  5,   /* field[5] = compared */
   0,   /* field[0] = instance_uids */
+  6,   /* field[6] = reads_content */
   2,   /* field[2] = series_uid */
   4,   /* field[4] = spool */
   3,   /* field[3] = studies */
   1,   /* field[1] = study_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 15, 3 },
-  { 0, 5 }
+  { 55, 5 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor =
 {
@@ -2103,10 +2336,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descripto
   "Sfmedir__V1__CheckInstancesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesRequest),
-  5,
+  7,
   sfmedir__v1__check_instances_request__field_descriptors,
   sfmedir__v1__check_instances_request__field_indices_by_name,
-  2,  sfmedir__v1__check_instances_request__number_ranges,
+  3,  sfmedir__v1__check_instances_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2328,7 +2561,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__spool_answer__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__spool_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[6] =
 {
   {
     "instances",
@@ -2390,19 +2623,33 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "compared",
+    55,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckInstancesReply, n_compared),
+    offsetof(Sfmedir__V1__CheckInstancesReply, compared),
+    &sfmedir__v1__stored_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_reply__field_indices_by_name[] = {
   3,   /* field[3] = barred_studies */
   1,   /* field[1] = bucket_lag_milliseconds */
+  5,   /* field[5] = compared */
   0,   /* field[0] = instances */
   2,   /* field[2] = removed */
   4,   /* field[4] = spool */
 };
-static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 15, 3 },
-  { 0, 5 }
+  { 55, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor =
 {
@@ -2412,14 +2659,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   "Sfmedir__V1__CheckInstancesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesReply),
-  5,
+  6,
   sfmedir__v1__check_instances_reply__field_descriptors,
   sfmedir__v1__check_instances_reply__field_indices_by_name,
-  2,  sfmedir__v1__check_instances_reply__number_ranges,
+  3,  sfmedir__v1__check_instances_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[6] =
 {
   {
     "stored",
@@ -2481,18 +2728,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "differences",
+    55,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceState, differences),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__instance_state__field_indices_by_name[] = {
   2,   /* field[2] = class_uid */
+  5,   /* field[5] = differences */
   3,   /* field[3] = erased */
   1,   /* field[1] = intact */
   4,   /* field[4] = removed */
   0,   /* field[0] = stored */
 };
-static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 55, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
 {
@@ -2502,10 +2763,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
   "Sfmedir__V1__InstanceState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__InstanceState),
-  5,
+  6,
   sfmedir__v1__instance_state__field_descriptors,
   sfmedir__v1__instance_state__field_indices_by_name,
-  1,  sfmedir__v1__instance_state__number_ranges,
+  2,  sfmedir__v1__instance_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__instance_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -37,16 +37,34 @@ void   sfmedir__v1__refused_count__init
   static const Sfmedir__V1__RefusedCount init_value = SFMEDIR__V1__REFUSED_COUNT__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__sync_day_request__init
-                     (Sfmedir__V1__SyncDayRequest         *message)
+void   sfmedir__v1__compare_pacs_request__init
+                     (Sfmedir__V1__ComparePacsRequest         *message)
 {
-  static const Sfmedir__V1__SyncDayRequest init_value = SFMEDIR__V1__SYNC_DAY_REQUEST__INIT;
+  static const Sfmedir__V1__ComparePacsRequest init_value = SFMEDIR__V1__COMPARE_PACS_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__synced_instances__init
-                     (Sfmedir__V1__SyncedInstances         *message)
+void   sfmedir__v1__compared_study__init
+                     (Sfmedir__V1__ComparedStudy         *message)
 {
-  static const Sfmedir__V1__SyncedInstances init_value = SFMEDIR__V1__SYNCED_INSTANCES__INIT;
+  static const Sfmedir__V1__ComparedStudy init_value = SFMEDIR__V1__COMPARED_STUDY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__compare_pacs_reply__init
+                     (Sfmedir__V1__ComparePacsReply         *message)
+{
+  static const Sfmedir__V1__ComparePacsReply init_value = SFMEDIR__V1__COMPARE_PACS_REPLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__mirror_day__init
+                     (Sfmedir__V1__MirrorDay         *message)
+{
+  static const Sfmedir__V1__MirrorDay init_value = SFMEDIR__V1__MIRROR_DAY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__mirror_progress__init
+                     (Sfmedir__V1__MirrorProgress         *message)
+{
+  static const Sfmedir__V1__MirrorProgress init_value = SFMEDIR__V1__MIRROR_PROGRESS__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__send_instance_header__init
@@ -189,7 +207,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dropped_count__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dropped_count__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[20] =
 {
   {
     "node",
@@ -419,6 +437,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "mirrors",
+    55,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__GatewayStatusReply, n_mirrors),
+    offsetof(Sfmedir__V1__GatewayStatusReply, mirrors),
+    &sfmedir__v1__mirror_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[] = {
   13,   /* field[13] = answers */
@@ -426,6 +456,7 @@ static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[]
   18,   /* field[18] = dropped */
   17,   /* field[17] = dropped_counts */
   16,   /* field[16] = dropped_objects */
+  19,   /* field[19] = mirrors */
   0,   /* field[0] = node */
   5,   /* field[5] = oldest_waiting_seconds */
   14,   /* field[14] = problems */
@@ -441,10 +472,11 @@ static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[]
   4,   /* field[4] = waiting_objects */
   6,   /* field[6] = waiting_queries */
 };
-static const ProtobufCIntRange sfmedir__v1__gateway_status_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__gateway_status_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 19 }
+  { 55, 19 },
+  { 0, 20 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
 {
@@ -454,10 +486,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
   "Sfmedir__V1__GatewayStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GatewayStatusReply),
-  19,
+  20,
   sfmedir__v1__gateway_status_reply__field_descriptors,
   sfmedir__v1__gateway_status_reply__field_indices_by_name,
-  1,  sfmedir__v1__gateway_status_reply__number_ranges,
+  2,  sfmedir__v1__gateway_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__gateway_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -537,7 +569,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__refused_count__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__refused_count__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__sync_day_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__compare_pacs_request__field_descriptors[8] =
 {
   {
     "pacs",
@@ -545,7 +577,136 @@ static const ProtobufCFieldDescriptor sfmedir__v1__sync_day_request__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncDayRequest, pacs),
+    offsetof(Sfmedir__V1__ComparePacsRequest, pacs),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "kind",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsRequest, kind),
+    &sfmedir__v1__comparison_kind__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "since",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsRequest, since),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "until",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsRequest, until),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "without_undated",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsRequest, without_undated),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reads_content",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsRequest, reads_content),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "seconds",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsRequest, seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "comparison",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsRequest, comparison),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__compare_pacs_request__field_indices_by_name[] = {
+  7,   /* field[7] = comparison */
+  1,   /* field[1] = kind */
+  0,   /* field[0] = pacs */
+  5,   /* field[5] = reads_content */
+  6,   /* field[6] = seconds */
+  2,   /* field[2] = since */
+  3,   /* field[3] = until */
+  4,   /* field[4] = without_undated */
+};
+static const ProtobufCIntRange sfmedir__v1__compare_pacs_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__compare_pacs_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ComparePacsRequest",
+  "ComparePacsRequest",
+  "Sfmedir__V1__ComparePacsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ComparePacsRequest),
+  8,
+  sfmedir__v1__compare_pacs_request__field_descriptors,
+  sfmedir__v1__compare_pacs_request__field_indices_by_name,
+  1,  sfmedir__v1__compare_pacs_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__compare_pacs_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__compared_study__field_descriptors[9] =
+{
+  {
+    "study_uid",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparedStudy, study_uid),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -557,59 +718,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__sync_day_request__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncDayRequest, date),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "compare",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncDayRequest, compare),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__sync_day_request__field_indices_by_name[] = {
-  2,   /* field[2] = compare */
-  1,   /* field[1] = date */
-  0,   /* field[0] = pacs */
-};
-static const ProtobufCIntRange sfmedir__v1__sync_day_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__sync_day_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SyncDayRequest",
-  "SyncDayRequest",
-  "Sfmedir__V1__SyncDayRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__SyncDayRequest),
-  3,
-  sfmedir__v1__sync_day_request__field_descriptors,
-  sfmedir__v1__sync_day_request__field_indices_by_name,
-  1,  sfmedir__v1__sync_day_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__sync_day_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descriptors[9] =
-{
-  {
-    "study_uid",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncedInstances, study_uid),
+    offsetof(Sfmedir__V1__ComparedStudy, date),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -617,11 +726,11 @@ static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descr
   },
   {
     "instances",
-    2,
+    3,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncedInstances, instances),
+    offsetof(Sfmedir__V1__ComparedStudy, instances),
     NULL,
     NULL,
     0,             /* flags */
@@ -629,11 +738,11 @@ static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descr
   },
   {
     "missing",
-    3,
+    4,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncedInstances, missing),
+    offsetof(Sfmedir__V1__ComparedStudy, missing),
     NULL,
     NULL,
     0,             /* flags */
@@ -641,47 +750,11 @@ static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descr
   },
   {
     "fetched",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncedInstances, fetched),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "instance_uids",
     5,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__SyncedInstances, n_instance_uids),
-    offsetof(Sfmedir__V1__SyncedInstances, instance_uids),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "problem",
-    6,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
+    PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncedInstances, problem),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "is_cut",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncedInstances, is_cut),
+    offsetof(Sfmedir__V1__ComparedStudy, fetched),
     NULL,
     NULL,
     0,             /* flags */
@@ -689,11 +762,11 @@ static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descr
   },
   {
     "erased",
-    8,
+    6,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncedInstances, erased),
+    offsetof(Sfmedir__V1__ComparedStudy, erased),
     NULL,
     NULL,
     0,             /* flags */
@@ -701,46 +774,418 @@ static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descr
   },
   {
     "removed",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparedStudy, removed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "problem",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparedStudy, problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_cut",
     9,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SyncedInstances, removed),
+    offsetof(Sfmedir__V1__ComparedStudy, is_cut),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__synced_instances__field_indices_by_name[] = {
-  7,   /* field[7] = erased */
-  3,   /* field[3] = fetched */
-  4,   /* field[4] = instance_uids */
-  1,   /* field[1] = instances */
-  6,   /* field[6] = is_cut */
-  2,   /* field[2] = missing */
-  5,   /* field[5] = problem */
-  8,   /* field[8] = removed */
+static const unsigned sfmedir__v1__compared_study__field_indices_by_name[] = {
+  1,   /* field[1] = date */
+  5,   /* field[5] = erased */
+  4,   /* field[4] = fetched */
+  2,   /* field[2] = instances */
+  8,   /* field[8] = is_cut */
+  3,   /* field[3] = missing */
+  7,   /* field[7] = problem */
+  6,   /* field[6] = removed */
   0,   /* field[0] = study_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__synced_instances__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__compared_study__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 9 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__synced_instances__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__compared_study__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SyncedInstances",
-  "SyncedInstances",
-  "Sfmedir__V1__SyncedInstances",
+  "sfmedir.v1.ComparedStudy",
+  "ComparedStudy",
+  "Sfmedir__V1__ComparedStudy",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__SyncedInstances),
+  sizeof(Sfmedir__V1__ComparedStudy),
   9,
-  sfmedir__v1__synced_instances__field_descriptors,
-  sfmedir__v1__synced_instances__field_indices_by_name,
-  1,  sfmedir__v1__synced_instances__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__synced_instances__init,
+  sfmedir__v1__compared_study__field_descriptors,
+  sfmedir__v1__compared_study__field_indices_by_name,
+  1,  sfmedir__v1__compared_study__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__compared_study__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__compare_pacs_reply__field_descriptors[9] =
+{
+  {
+    "comparison",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, comparison),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "expected_studies",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, expected_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ComparePacsReply, n_studies),
+    offsetof(Sfmedir__V1__ComparePacsReply, studies),
+    &sfmedir__v1__compared_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_uids",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ComparePacsReply, n_instance_uids),
+    offsetof(Sfmedir__V1__ComparePacsReply, instance_uids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "statement",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, statement),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "page",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, page),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "signature",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, signature),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "certificates",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, certificates),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_last",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, is_last),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__compare_pacs_reply__field_indices_by_name[] = {
+  7,   /* field[7] = certificates */
+  0,   /* field[0] = comparison */
+  1,   /* field[1] = expected_studies */
+  3,   /* field[3] = instance_uids */
+  8,   /* field[8] = is_last */
+  5,   /* field[5] = page */
+  6,   /* field[6] = signature */
+  4,   /* field[4] = statement */
+  2,   /* field[2] = studies */
+};
+static const ProtobufCIntRange sfmedir__v1__compare_pacs_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 9 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__compare_pacs_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ComparePacsReply",
+  "ComparePacsReply",
+  "Sfmedir__V1__ComparePacsReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ComparePacsReply),
+  9,
+  sfmedir__v1__compare_pacs_reply__field_descriptors,
+  sfmedir__v1__compare_pacs_reply__field_indices_by_name,
+  1,  sfmedir__v1__compare_pacs_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__compare_pacs_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__mirror_day__field_descriptors[6] =
+{
+  {
+    "date",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorDay, date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorDay, studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "missing_objects",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorDay, missing_objects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_compared",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorDay, is_compared),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_complete",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorDay, is_complete),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_wrong_counts",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorDay, has_wrong_counts),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__mirror_day__field_indices_by_name[] = {
+  0,   /* field[0] = date */
+  5,   /* field[5] = has_wrong_counts */
+  3,   /* field[3] = is_compared */
+  4,   /* field[4] = is_complete */
+  2,   /* field[2] = missing_objects */
+  1,   /* field[1] = studies */
+};
+static const ProtobufCIntRange sfmedir__v1__mirror_day__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__mirror_day__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MirrorDay",
+  "MirrorDay",
+  "Sfmedir__V1__MirrorDay",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MirrorDay),
+  6,
+  sfmedir__v1__mirror_day__field_descriptors,
+  sfmedir__v1__mirror_day__field_indices_by_name,
+  1,  sfmedir__v1__mirror_day__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__mirror_day__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__mirror_progress__field_descriptors[6] =
+{
+  {
+    "days",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__MirrorProgress, n_days),
+    offsetof(Sfmedir__V1__MirrorProgress, days),
+    &sfmedir__v1__mirror_day__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_counted",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorProgress, is_counted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rounds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorProgress, rounds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reached_date",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorProgress, reached_date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "began_at_milliseconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorProgress, began_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "compared_at_milliseconds",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MirrorProgress, compared_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__mirror_progress__field_indices_by_name[] = {
+  4,   /* field[4] = began_at_milliseconds */
+  5,   /* field[5] = compared_at_milliseconds */
+  0,   /* field[0] = days */
+  1,   /* field[1] = is_counted */
+  3,   /* field[3] = reached_date */
+  2,   /* field[2] = rounds */
+};
+static const ProtobufCIntRange sfmedir__v1__mirror_progress__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__mirror_progress__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MirrorProgress",
+  "MirrorProgress",
+  "Sfmedir__V1__MirrorProgress",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MirrorProgress),
+  6,
+  sfmedir__v1__mirror_progress__field_descriptors,
+  sfmedir__v1__mirror_progress__field_indices_by_name,
+  1,  sfmedir__v1__mirror_progress__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__mirror_progress__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__send_instance_header__field_descriptors[3] =
@@ -845,20 +1290,52 @@ const ProtobufCMessageDescriptor sfmedir__v1__send_instance_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__send_instance_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCEnumValue sfmedir__v1__comparison_kind__enum_values_by_number[4] =
+{
+  { "COMPARISON_KIND_UNSPECIFIED", "SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_UNSPECIFIED", 0 },
+  { "COMPARISON_KIND_FETCH", "SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_FETCH", 1 },
+  { "COMPARISON_KIND_LIST", "SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_LIST", 2 },
+  { "COMPARISON_KIND_PROOF", "SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_PROOF", 3 },
+};
+static const ProtobufCIntRange sfmedir__v1__comparison_kind__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__comparison_kind__enum_values_by_name[4] =
+{
+  { "COMPARISON_KIND_FETCH", 1 },
+  { "COMPARISON_KIND_LIST", 2 },
+  { "COMPARISON_KIND_PROOF", 3 },
+  { "COMPARISON_KIND_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__comparison_kind__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ComparisonKind",
+  "ComparisonKind",
+  "Sfmedir__V1__ComparisonKind",
+  "sfmedir.v1",
+  4,
+  sfmedir__v1__comparison_kind__enum_values_by_number,
+  4,
+  sfmedir__v1__comparison_kind__enum_values_by_name,
+  1,
+  sfmedir__v1__comparison_kind__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
 static const ProtobufCMethodDescriptor sfmedir__v1__pacs_gateway__method_descriptors[5] =
 {
   { "GatewayStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__gateway_status_reply__descriptor },
   { "RetryRefused", &sfmedir__v1__refused_selection__descriptor, &sfmedir__v1__refused_count__descriptor },
   { "DiscardRefused", &sfmedir__v1__refused_selection__descriptor, &sfmedir__v1__refused_count__descriptor },
-  { "SyncDay", &sfmedir__v1__sync_day_request__descriptor, &sfmedir__v1__synced_instances__descriptor },
+  { "ComparePacs", &sfmedir__v1__compare_pacs_request__descriptor, &sfmedir__v1__compare_pacs_reply__descriptor },
   { "SendInstance", &sfmedir__v1__send_instance_header__descriptor, &sfmedir__v1__send_instance_reply__descriptor },
 };
 const unsigned sfmedir__v1__pacs_gateway__method_indices_by_name[] = {
+  3,        /* ComparePacs */
   2,        /* DiscardRefused */
   0,        /* GatewayStatus */
   1,        /* RetryRefused */
-  4,        /* SendInstance */
-  3         /* SyncDay */
+  4         /* SendInstance */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__pacs_gateway__descriptor =
 {

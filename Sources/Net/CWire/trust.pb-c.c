@@ -2667,7 +2667,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__leader_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descriptors[6] =
 {
   {
     "problem",
@@ -2729,19 +2729,33 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "mirrors",
+    55,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__NodeVerdict, n_mirrors),
+    offsetof(Sfmedir__V1__NodeVerdict, mirrors),
+    &sfmedir__v1__mirror_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_verdict__field_indices_by_name[] = {
   1,   /* field[1] = alarms */
   2,   /* field[2] = has_loss */
+  5,   /* field[5] = mirrors */
   0,   /* field[0] = problem */
   4,   /* field[4] = still_serves */
   3,   /* field[3] = unsafe_files */
 };
-static const ProtobufCIntRange sfmedir__v1__node_verdict__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_verdict__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 12, 4 },
-  { 0, 5 }
+  { 55, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
 {
@@ -2751,10 +2765,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
   "Sfmedir__V1__NodeVerdict",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeVerdict),
-  5,
+  6,
   sfmedir__v1__node_verdict__field_descriptors,
   sfmedir__v1__node_verdict__field_indices_by_name,
-  2,  sfmedir__v1__node_verdict__number_ranges,
+  3,  sfmedir__v1__node_verdict__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_verdict__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -58,7 +58,7 @@ import Testing
     reader admin operator: UserStatus
     gateway: Similar
     gateway uploader: CheckInstances
-    uploader: DiscardRefused SyncDay SendInstance
+    uploader: DiscardRefused ComparePacs SendInstance
     uploader: Move ListObjections
     uploader admin operator: OwnerStatus GatewayStatus
     uploader admin: RetryRefused

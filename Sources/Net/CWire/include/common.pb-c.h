@@ -22,6 +22,8 @@ typedef struct Sfmedir__V1__CompletionRequest Sfmedir__V1__CompletionRequest;
 typedef struct Sfmedir__V1__CompletionReply Sfmedir__V1__CompletionReply;
 typedef struct Sfmedir__V1__SlaveBucket Sfmedir__V1__SlaveBucket;
 typedef struct Sfmedir__V1__UnsafeFiles Sfmedir__V1__UnsafeFiles;
+typedef struct Sfmedir__V1__MirrorStatus Sfmedir__V1__MirrorStatus;
+typedef struct Sfmedir__V1__MirrorYear Sfmedir__V1__MirrorYear;
 
 
 /* --- enums --- */
@@ -443,6 +445,103 @@ struct  Sfmedir__V1__UnsafeFiles
     , 0, 0 }
 
 
+/*
+ * How far a gateway has mirrored one PACS. It has nothing about patients.
+ */
+struct  Sfmedir__V1__MirrorStatus
+{
+  ProtobufCMessage base;
+  /*
+   * The AE title of the PACS.
+   */
+  char *pacs;
+  /*
+   * The setting `mirror`.
+   */
+  char *hours;
+  /*
+   * Whether the present time is outside these hours.
+   */
+  protobuf_c_boolean is_paused;
+  /*
+   * Why the last step has failed, or empty.
+   */
+  char *problem;
+  /*
+   * The time within the hours for which the recent days were not compared, or the past has failed.
+   */
+  uint64_t lag_seconds;
+  /*
+   * Whether the lag is too long.
+   */
+  protobuf_c_boolean is_behind;
+  /*
+   * When the recent days were last compared, in milliseconds since 1970; 0 if never.
+   */
+  uint64_t compared_at_milliseconds;
+  /*
+   * The number of finished rounds over the whole past.
+   */
+  uint64_t rounds;
+  /*
+   * The number of studies that the PACS has listed.
+   */
+  uint64_t studies;
+  /*
+   * The number of those that were never compared.
+   */
+  uint64_t waiting_studies;
+  /*
+   * The number of listed objects that could not be copied.
+   */
+  uint64_t missing_objects;
+  /*
+   * The studies without a date count as one day.
+   */
+  uint32_t incomplete_days;
+  /*
+   * The rate of the first copy; 0 if it has ended.
+   */
+  uint64_t bytes_per_second;
+  uint64_t studies_per_hour;
+  /*
+   * The expected end of the first copy, in milliseconds since 1970; 0 if it is unknown or over.
+   */
+  uint64_t expected_end_milliseconds;
+  /*
+   * The state of the studies without a date, as a letter of MirrorYear.
+   */
+  char *undated;
+  uint64_t undated_studies;
+  /*
+   * At most 40 years, the latest first.
+   */
+  size_t n_years;
+  Sfmedir__V1__MirrorYear **years;
+};
+#define SFMEDIR__V1__MIRROR_STATUS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__mirror_status__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0,NULL }
+
+
+/*
+ * One year of a mirror's calendar.
+ */
+struct  Sfmedir__V1__MirrorYear
+{
+  ProtobufCMessage base;
+  uint32_t year;
+  /*
+   * A letter for each day from 1 January: c complete, i incomplete, w not compared yet, and "." if
+   * the PACS has listed no study. The dots at the end are left out.
+   */
+  char *days;
+};
+#define SFMEDIR__V1__MIRROR_YEAR__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__mirror_year__descriptor) \
+    , 0, (char *)protobuf_c_empty_string }
+
+
 /* Sfmedir__V1__Empty methods */
 void   sfmedir__v1__empty__init
                      (Sfmedir__V1__Empty         *message);
@@ -479,6 +578,12 @@ void   sfmedir__v1__slave_bucket__init
 /* Sfmedir__V1__UnsafeFiles methods */
 void   sfmedir__v1__unsafe_files__init
                      (Sfmedir__V1__UnsafeFiles         *message);
+/* Sfmedir__V1__MirrorStatus methods */
+void   sfmedir__v1__mirror_status__init
+                     (Sfmedir__V1__MirrorStatus         *message);
+/* Sfmedir__V1__MirrorYear methods */
+void   sfmedir__v1__mirror_year__init
+                     (Sfmedir__V1__MirrorYear         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__picture_remark__descriptor;
@@ -495,6 +600,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descrip
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__unsafe_files__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__mirror_status__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__mirror_year__descriptor;
 
 PROTOBUF_C__END_DECLS
 

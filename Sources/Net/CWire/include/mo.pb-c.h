@@ -31,6 +31,8 @@ typedef struct Sfmedir__V1__StoreReply Sfmedir__V1__StoreReply;
 typedef struct Sfmedir__V1__CheckFilesRequest Sfmedir__V1__CheckFilesRequest;
 typedef struct Sfmedir__V1__CheckFilesReply Sfmedir__V1__CheckFilesReply;
 typedef struct Sfmedir__V1__ListedStudy Sfmedir__V1__ListedStudy;
+typedef struct Sfmedir__V1__ListedSeries Sfmedir__V1__ListedSeries;
+typedef struct Sfmedir__V1__StoredStudy Sfmedir__V1__StoredStudy;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
 typedef struct Sfmedir__V1__SpoolQuestion Sfmedir__V1__SpoolQuestion;
 typedef struct Sfmedir__V1__SpooledInstance Sfmedir__V1__SpooledInstance;
@@ -598,10 +600,82 @@ struct  Sfmedir__V1__ListedStudy
    */
   char *date;
   Sfmedir__V1__PatientAlias *patient;
+  char *accession;
+  /*
+   * The Study Description.
+   */
+  char *description;
+  /*
+   * Some or all series of the study. Only CheckInstancesRequest.compared has them.
+   */
+  size_t n_series;
+  Sfmedir__V1__ListedSeries **series;
 };
 #define SFMEDIR__V1__LISTED_STUDY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_study__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * Some or all instances of a series, as a PACS lists them.
+ */
+struct  Sfmedir__V1__ListedSeries
+{
+  ProtobufCMessage base;
+  /*
+   * Empty if it is unknown.
+   */
+  char *series_uid;
+  size_t n_instance_uids;
+  char **instance_uids;
+};
+#define SFMEDIR__V1__LISTED_SERIES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_series__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * What the archive has of a study that a PACS lists.
+ */
+struct  Sfmedir__V1__StoredStudy
+{
+  ProtobufCMessage base;
+  /*
+   * The next three fields answer for a study without series.
+   */
+  /*
+   * The number of its files that are not removed.
+   */
+  uint64_t files;
+  /*
+   * Whether all their objects open, and none is marked as damaged.
+   */
+  protobuf_c_boolean is_intact;
+  /*
+   * The union of InstanceState.differences of these files.
+   */
+  uint32_t differences;
+  /*
+   * The next three fields answer for a study with series.
+   */
+  /*
+   * The state for each instance of each series, in order.
+   */
+  size_t n_instances;
+  Sfmedir__V1__InstanceState **instances;
+  /*
+   * Whether the study was removed or erased as a whole.
+   */
+  protobuf_c_boolean removed;
+  /*
+   * The UIDs of the series that were.
+   */
+  size_t n_removed_series;
+  char **removed_series;
+};
+#define SFMEDIR__V1__STORED_STUDY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_study__descriptor) \
+    , 0, 0, 0, 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -632,10 +706,20 @@ struct  Sfmedir__V1__CheckInstancesRequest
    * Instead of instances: a question that only a gateway may ask.
    */
   Sfmedir__V1__SpoolQuestion *spool;
+  /*
+   * Instead of instances: studies to compare with the archive. At most 1000 studies, series and
+   * instances each. Either all studies have series, or none.
+   */
+  size_t n_compared;
+  Sfmedir__V1__ListedStudy **compared;
+  /*
+   * Whether an instance of `compared` is intact only if all its bytes can be read now.
+   */
+  protobuf_c_boolean reads_content;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_request__descriptor) \
-    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL }
+    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, 0,NULL, 0 }
 
 
 /*
@@ -739,10 +823,15 @@ struct  Sfmedir__V1__CheckInstancesReply
   size_t n_barred_studies;
   Sfmedir__V1__StoreReply **barred_studies;
   Sfmedir__V1__SpoolAnswer *spool;
+  /*
+   * The answer for each compared study, in order.
+   */
+  size_t n_compared;
+  Sfmedir__V1__StoredStudy **compared;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_reply__descriptor) \
-    , 0,NULL, 0, 0, 0,NULL, NULL }
+    , 0,NULL, 0, 0, 0,NULL, NULL, 0,NULL }
 
 
 /*
@@ -772,10 +861,15 @@ struct  Sfmedir__V1__InstanceState
    * store it.
    */
   protobuf_c_boolean removed;
+  /*
+   * The values in which the stored file differs from its compared study, as the bits of
+   * `ListedValues`.
+   */
+  uint32_t differences;
 };
 #define SFMEDIR__V1__INSTANCE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__instance_state__descriptor) \
-    , 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
+    , 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 typedef enum {
@@ -1956,6 +2050,12 @@ void   sfmedir__v1__check_files_reply__init
 /* Sfmedir__V1__ListedStudy methods */
 void   sfmedir__v1__listed_study__init
                      (Sfmedir__V1__ListedStudy         *message);
+/* Sfmedir__V1__ListedSeries methods */
+void   sfmedir__v1__listed_series__init
+                     (Sfmedir__V1__ListedSeries         *message);
+/* Sfmedir__V1__StoredStudy methods */
+void   sfmedir__v1__stored_study__init
+                     (Sfmedir__V1__StoredStudy         *message);
 /* Sfmedir__V1__CheckInstancesRequest methods */
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message);
@@ -2090,6 +2190,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_study__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spool_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_instance__descriptor;

@@ -16,14 +16,36 @@ typedef struct Sfmedir__V1__DroppedCount Sfmedir__V1__DroppedCount;
 typedef struct Sfmedir__V1__GatewayStatusReply Sfmedir__V1__GatewayStatusReply;
 typedef struct Sfmedir__V1__RefusedSelection Sfmedir__V1__RefusedSelection;
 typedef struct Sfmedir__V1__RefusedCount Sfmedir__V1__RefusedCount;
-typedef struct Sfmedir__V1__SyncDayRequest Sfmedir__V1__SyncDayRequest;
-typedef struct Sfmedir__V1__SyncedInstances Sfmedir__V1__SyncedInstances;
+typedef struct Sfmedir__V1__ComparePacsRequest Sfmedir__V1__ComparePacsRequest;
+typedef struct Sfmedir__V1__ComparedStudy Sfmedir__V1__ComparedStudy;
+typedef struct Sfmedir__V1__ComparePacsReply Sfmedir__V1__ComparePacsReply;
+typedef struct Sfmedir__V1__MirrorDay Sfmedir__V1__MirrorDay;
+typedef struct Sfmedir__V1__MirrorProgress Sfmedir__V1__MirrorProgress;
 typedef struct Sfmedir__V1__SendInstanceHeader Sfmedir__V1__SendInstanceHeader;
 typedef struct Sfmedir__V1__SendInstanceReply Sfmedir__V1__SendInstanceReply;
 
 
 /* --- enums --- */
 
+/*
+ * What a comparison with a PACS does.
+ */
+typedef enum _Sfmedir__V1__ComparisonKind {
+  SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_UNSPECIFIED = 0,
+  /*
+   * It fetches what is missing or has changed.
+   */
+  SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_FETCH = 1,
+  /*
+   * It fetches nothing, and returns the UIDs of the PACS's instances.
+   */
+  SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_LIST = 2,
+  /*
+   * It fetches nothing, and returns a signed statement.
+   */
+  SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_PROOF = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__COMPARISON_KIND)
+} Sfmedir__V1__ComparisonKind;
 
 /* --- messages --- */
 
@@ -155,10 +177,12 @@ struct  Sfmedir__V1__GatewayStatusReply
    */
   size_t n_dropped;
   Sfmedir__V1__SpooledObject **dropped;
+  size_t n_mirrors;
+  Sfmedir__V1__MirrorStatus **mirrors;
 };
 #define SFMEDIR__V1__GATEWAY_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__gateway_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -193,77 +217,198 @@ struct  Sfmedir__V1__RefusedCount
 
 
 /*
- * A request to compare one day of a PACS with the archive, and to fetch what is missing.
+ * A request to compare a period of a PACS with the archive, or to go on following that comparison.
  */
-struct  Sfmedir__V1__SyncDayRequest
+struct  Sfmedir__V1__ComparePacsRequest
 {
   ProtobufCMessage base;
   /*
    * The AE title of the PACS. Empty: the first one in the gateway's configuration.
    */
   char *pacs;
+  Sfmedir__V1__ComparisonKind kind;
   /*
-   * The study date, as YYYYMMDD.
+   * The first study date as YYYYMMDD, or empty.
    */
-  char *date;
+  char *since;
   /*
-   * Whether to fetch nothing, and only list the instances.
+   * The last study date as YYYYMMDD, or empty.
    */
-  protobuf_c_boolean compare;
+  char *until;
+  /*
+   * Whether to leave out the studies without a valid date.
+   */
+  protobuf_c_boolean without_undated;
+  /*
+   * Whether the owner reads all bytes of each stored file.
+   */
+  protobuf_c_boolean reads_content;
+  /*
+   * The time after which the call ends although the comparison has not. A comparison can last for
+   * days, and a call only for an hour. It stops unless another call follows it within a minute.
+   */
+  uint32_t seconds;
+  /*
+   * The comparison to go on following, or 0 to begin one.
+   */
+  uint64_t comparison;
 };
-#define SFMEDIR__V1__SYNC_DAY_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__sync_day_request__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+#define SFMEDIR__V1__COMPARE_PACS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compare_pacs_request__descriptor) \
+    , (char *)protobuf_c_empty_string, SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
 
 
 /*
- * The result of SyncDay for at most 1000 instances of one series of the PACS.
+ * The result of a comparison for one study, or for a list of studies that has a gap.
  */
-struct  Sfmedir__V1__SyncedInstances
+struct  Sfmedir__V1__ComparedStudy
 {
   ProtobufCMessage base;
   /*
-   * The Study Instance UID. Empty in a message about the whole day.
+   * Empty for a list.
    */
   char *study_uid;
   /*
+   * The Study Date as YYYYMMDD. Empty for studies without a valid one.
+   */
+  char *date;
+  /*
    * The number of instances that the PACS has listed.
    */
-  uint32_t instances;
+  uint64_t instances;
   /*
-   * The number of instances that were neither stored nor in the spool before this call.
+   * The number of those that were missing or outdated before the comparison.
    */
-  uint32_t missing;
+  uint64_t missing;
   /*
-   * The number of instances that this call has fetched into the spool.
+   * The number of missing ones that are stored now.
    */
-  uint32_t fetched;
+  uint64_t fetched;
   /*
-   * The SOP Instance UIDs. Empty unless the request has `compare`.
+   * The number of instances that officers have erased. They are not missing.
+   */
+  uint64_t erased;
+  /*
+   * The number of instances that a person has removed. They are not missing.
+   */
+  uint64_t removed;
+  /*
+   * Why the study is not complete, or empty if it is.
+   */
+  char *problem;
+  /*
+   * Whether the PACS may have more than it has listed.
+   */
+  protobuf_c_boolean is_cut;
+};
+#define SFMEDIR__V1__COMPARED_STUDY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compared_study__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * One part of the answer of ComparePacs.
+ */
+struct  Sfmedir__V1__ComparePacsReply
+{
+  ProtobufCMessage base;
+  /*
+   * The comparison's id. Only the first reply of a call has it.
+   */
+  uint64_t comparison;
+  /*
+   * The number of dated studies in the period, or 0.
+   */
+  uint64_t expected_studies;
+  size_t n_studies;
+  Sfmedir__V1__ComparedStudy **studies;
+  /*
+   * For COMPARISON_KIND_LIST: some SOP Instance UIDs.
    */
   size_t n_instance_uids;
   char **instance_uids;
   /*
-   * Why some instances were not listed or not fetched, or empty.
+   * The next bytes of a proof's statement (docs/formats/proof.md).
    */
-  char *problem;
+  ProtobufCBinaryData statement;
   /*
-   * Whether the PACS may have more than it has listed: in this study, or without `study_uid` on the
-   * whole day.
+   * The next bytes of a proof's page.
    */
-  protobuf_c_boolean is_cut;
+  ProtobufCBinaryData page;
   /*
-   * The number of listed instances that officers have erased. They do not count as missing.
+   * The signature of the statement.
    */
-  uint32_t erased;
+  ProtobufCBinaryData signature;
   /*
-   * The number of listed instances that a person has removed. They do not count as missing.
+   * The gateway's certificate and that of its authority, in PEM.
    */
-  uint32_t removed;
+  char *certificates;
+  /*
+   * Whether the comparison has ended.
+   */
+  protobuf_c_boolean is_last;
 };
-#define SFMEDIR__V1__SYNCED_INSTANCES__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__synced_instances__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0 }
+#define SFMEDIR__V1__COMPARE_PACS_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compare_pacs_reply__descriptor) \
+    , 0, 0, 0,NULL, 0,NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * What a mirror knows about one study date. It has nothing about patients.
+ */
+struct  Sfmedir__V1__MirrorDay
+{
+  ProtobufCMessage base;
+  /*
+   * As YYYYMMDD. Empty for the studies without a valid date.
+   */
+  char *date;
+  uint64_t studies;
+  uint64_t missing_objects;
+  protobuf_c_boolean is_compared;
+  protobuf_c_boolean is_complete;
+  /*
+   * Whether the PACS has stated another number of objects for a study than it has listed.
+   */
+  protobuf_c_boolean has_wrong_counts;
+};
+#define SFMEDIR__V1__MIRROR_DAY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__mirror_day__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0 }
+
+
+/*
+ * The file in which a gateway keeps the progress of one mirror. Times are milliseconds since 1970.
+ */
+struct  Sfmedir__V1__MirrorProgress
+{
+  ProtobufCMessage base;
+  size_t n_days;
+  Sfmedir__V1__MirrorDay **days;
+  /*
+   * Whether `days` has all dates that the PACS listed at the beginning.
+   */
+  protobuf_c_boolean is_counted;
+  /*
+   * The number of finished rounds over the whole past.
+   */
+  uint64_t rounds;
+  /*
+   * The earliest date that the running round has compared, as YYYYMMDD; empty between rounds.
+   */
+  char *reached_date;
+  /*
+   * When the mirror first ran.
+   */
+  uint64_t began_at_milliseconds;
+  /*
+   * When the recent days were last compared.
+   */
+  uint64_t compared_at_milliseconds;
+};
+#define SFMEDIR__V1__MIRROR_PROGRESS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__mirror_progress__descriptor) \
+    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -319,12 +464,21 @@ void   sfmedir__v1__refused_selection__init
 /* Sfmedir__V1__RefusedCount methods */
 void   sfmedir__v1__refused_count__init
                      (Sfmedir__V1__RefusedCount         *message);
-/* Sfmedir__V1__SyncDayRequest methods */
-void   sfmedir__v1__sync_day_request__init
-                     (Sfmedir__V1__SyncDayRequest         *message);
-/* Sfmedir__V1__SyncedInstances methods */
-void   sfmedir__v1__synced_instances__init
-                     (Sfmedir__V1__SyncedInstances         *message);
+/* Sfmedir__V1__ComparePacsRequest methods */
+void   sfmedir__v1__compare_pacs_request__init
+                     (Sfmedir__V1__ComparePacsRequest         *message);
+/* Sfmedir__V1__ComparedStudy methods */
+void   sfmedir__v1__compared_study__init
+                     (Sfmedir__V1__ComparedStudy         *message);
+/* Sfmedir__V1__ComparePacsReply methods */
+void   sfmedir__v1__compare_pacs_reply__init
+                     (Sfmedir__V1__ComparePacsReply         *message);
+/* Sfmedir__V1__MirrorDay methods */
+void   sfmedir__v1__mirror_day__init
+                     (Sfmedir__V1__MirrorDay         *message);
+/* Sfmedir__V1__MirrorProgress methods */
+void   sfmedir__v1__mirror_progress__init
+                     (Sfmedir__V1__MirrorProgress         *message);
 /* Sfmedir__V1__SendInstanceHeader methods */
 void   sfmedir__v1__send_instance_header__init
                      (Sfmedir__V1__SendInstanceHeader         *message);
@@ -333,13 +487,17 @@ void   sfmedir__v1__send_instance_reply__init
                      (Sfmedir__V1__SendInstanceReply         *message);
 /* --- descriptors --- */
 
+extern const ProtobufCEnumDescriptor    sfmedir__v1__comparison_kind__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_object__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dropped_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__refused_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__refused_count__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__sync_day_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__synced_instances__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__compare_pacs_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__compared_study__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__compare_pacs_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__mirror_day__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__mirror_progress__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__send_instance_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__send_instance_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__pacs_gateway__descriptor;

@@ -954,10 +954,15 @@ struct  Sfmedir__V1__NodeVerdict
    * The files that only this daemon has; absent unless it is a gateway.
    */
   Sfmedir__V1__UnsafeFiles *unsafe_files;
+  /*
+   * A gateway's mirrors.
+   */
+  size_t n_mirrors;
+  Sfmedir__V1__MirrorStatus **mirrors;
 };
 #define SFMEDIR__V1__NODE_VERDICT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_verdict__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0, NULL }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0, NULL, 0,NULL }
 
 
 /*

@@ -328,3 +328,94 @@ public struct UnsafeFiles: WireMessage, Equatable {
   }
 }
 
+public struct MirrorStatus: WireMessage, Equatable {
+  public var pacs: String = ""
+  public var hours: String = ""
+  public var isPaused: Bool = false
+  public var problem: String = ""
+  public var lagSeconds: UInt64 = 0
+  public var isBehind: Bool = false
+  public var comparedAtMilliseconds: UInt64 = 0
+  public var rounds: UInt64 = 0
+  public var studies: UInt64 = 0
+  public var waitingStudies: UInt64 = 0
+  public var missingObjects: UInt64 = 0
+  public var incompleteDays: UInt32 = 0
+  public var bytesPerSecond: UInt64 = 0
+  public var studiesPerHour: UInt64 = 0
+  public var expectedEndMilliseconds: UInt64 = 0
+  public var undated: String = ""
+  public var undatedStudies: UInt64 = 0
+  public var years: [MirrorYear] = []
+
+  public init() {}
+  public init(
+    pacs: String = "", hours: String = "", isPaused: Bool = false, problem: String = "",
+    lagSeconds: UInt64 = 0, isBehind: Bool = false, comparedAtMilliseconds: UInt64 = 0,
+    rounds: UInt64 = 0, studies: UInt64 = 0, waitingStudies: UInt64 = 0, missingObjects: UInt64 = 0,
+    incompleteDays: UInt32 = 0, bytesPerSecond: UInt64 = 0, studiesPerHour: UInt64 = 0,
+    expectedEndMilliseconds: UInt64 = 0, undated: String = "", undatedStudies: UInt64 = 0,
+    years: [MirrorYear] = []
+  ) {
+    self.pacs = pacs
+    self.hours = hours
+    self.isPaused = isPaused
+    self.problem = problem
+    self.lagSeconds = lagSeconds
+    self.isBehind = isBehind
+    self.comparedAtMilliseconds = comparedAtMilliseconds
+    self.rounds = rounds
+    self.studies = studies
+    self.waitingStudies = waitingStudies
+    self.missingObjects = missingObjects
+    self.incompleteDays = incompleteDays
+    self.bytesPerSecond = bytesPerSecond
+    self.studiesPerHour = studiesPerHour
+    self.expectedEndMilliseconds = expectedEndMilliseconds
+    self.undated = undated
+    self.undatedStudies = undatedStudies
+    self.years = years
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MirrorStatus>) { sfmedir__v1__mirror_status__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MirrorStatus, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&pacs, &c.pacs)
+    try a.copy(&hours, &c.hours)
+    try a.copy(&isPaused, &c.is_paused)
+    try a.copy(&problem, &c.problem)
+    try a.copy(&lagSeconds, &c.lag_seconds)
+    try a.copy(&isBehind, &c.is_behind)
+    try a.copy(&comparedAtMilliseconds, &c.compared_at_milliseconds)
+    try a.copy(&rounds, &c.rounds)
+    try a.copy(&studies, &c.studies)
+    try a.copy(&waitingStudies, &c.waiting_studies)
+    try a.copy(&missingObjects, &c.missing_objects)
+    try a.copy(&incompleteDays, &c.incomplete_days)
+    try a.copy(&bytesPerSecond, &c.bytes_per_second)
+    try a.copy(&studiesPerHour, &c.studies_per_hour)
+    try a.copy(&expectedEndMilliseconds, &c.expected_end_milliseconds)
+    try a.copy(&undated, &c.undated)
+    try a.copy(&undatedStudies, &c.undated_studies)
+    try a.copy(&years, &c.years, &c.n_years)
+  }
+}
+
+public struct MirrorYear: WireMessage, Equatable {
+  public var year: UInt32 = 0
+  public var days: String = ""
+
+  public init() {}
+  public init(
+    year: UInt32 = 0, days: String = ""
+  ) {
+    self.year = year
+    self.days = days
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MirrorYear>) { sfmedir__v1__mirror_year__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MirrorYear, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&year, &c.year)
+    try a.copy(&days, &c.days)
+  }
+}
+

@@ -510,14 +510,21 @@ public struct ListedStudy: WireMessage, Equatable {
   public var studyUid: String = ""
   public var date: String = ""
   public var patient: PatientAlias?
+  public var accession: String = ""
+  public var description: String = ""
+  public var series: [ListedSeries] = []
 
   public init() {}
   public init(
-    studyUid: String = "", date: String = "", patient: PatientAlias? = nil
+    studyUid: String = "", date: String = "", patient: PatientAlias? = nil, accession: String = "",
+    description: String = "", series: [ListedSeries] = []
   ) {
     self.studyUid = studyUid
     self.date = date
     self.patient = patient
+    self.accession = accession
+    self.description = description
+    self.series = series
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedStudy>) { sfmedir__v1__listed_study__init(c) }
@@ -525,6 +532,60 @@ public struct ListedStudy: WireMessage, Equatable {
     try a.copy(&studyUid, &c.study_uid)
     try a.copy(&date, &c.date)
     try a.copy(&patient, &c.patient)
+    try a.copy(&accession, &c.accession)
+    try a.copy(&description, &c.description)
+    try a.copy(&series, &c.series, &c.n_series)
+  }
+}
+
+public struct ListedSeries: WireMessage, Equatable {
+  public var seriesUid: String = ""
+  public var instanceUids: [String] = []
+
+  public init() {}
+  public init(
+    seriesUid: String = "", instanceUids: [String] = []
+  ) {
+    self.seriesUid = seriesUid
+    self.instanceUids = instanceUids
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedSeries>) { sfmedir__v1__listed_series__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListedSeries, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&seriesUid, &c.series_uid)
+    try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
+  }
+}
+
+public struct StoredStudy: WireMessage, Equatable {
+  public var files: UInt64 = 0
+  public var isIntact: Bool = false
+  public var differences: UInt32 = 0
+  public var instances: [InstanceState] = []
+  public var removed: Bool = false
+  public var removedSeries: [String] = []
+
+  public init() {}
+  public init(
+    files: UInt64 = 0, isIntact: Bool = false, differences: UInt32 = 0,
+    instances: [InstanceState] = [], removed: Bool = false, removedSeries: [String] = []
+  ) {
+    self.files = files
+    self.isIntact = isIntact
+    self.differences = differences
+    self.instances = instances
+    self.removed = removed
+    self.removedSeries = removedSeries
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredStudy>) { sfmedir__v1__stored_study__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredStudy, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&files, &c.files)
+    try a.copy(&isIntact, &c.is_intact)
+    try a.copy(&differences, &c.differences)
+    try a.copy(&instances, &c.instances, &c.n_instances)
+    try a.copy(&removed, &c.removed)
+    try a.copy(&removedSeries, &c.removed_series, &c.n_removed_series)
   }
 }
 
@@ -534,17 +595,22 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
   public var seriesUid: String = ""
   public var studies: [ListedStudy] = []
   public var spool: SpoolQuestion?
+  public var compared: [ListedStudy] = []
+  public var readsContent: Bool = false
 
   public init() {}
   public init(
     instanceUids: [String] = [], studyUid: String = "", seriesUid: String = "",
-    studies: [ListedStudy] = [], spool: SpoolQuestion? = nil
+    studies: [ListedStudy] = [], spool: SpoolQuestion? = nil, compared: [ListedStudy] = [],
+    readsContent: Bool = false
   ) {
     self.instanceUids = instanceUids
     self.studyUid = studyUid
     self.seriesUid = seriesUid
     self.studies = studies
     self.spool = spool
+    self.compared = compared
+    self.readsContent = readsContent
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesRequest>) { sfmedir__v1__check_instances_request__init(c) }
@@ -554,6 +620,8 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
     try a.copy(&seriesUid, &c.series_uid)
     try a.copy(&studies, &c.studies, &c.n_studies)
     try a.copy(&spool, &c.spool)
+    try a.copy(&compared, &c.compared, &c.n_compared)
+    try a.copy(&readsContent, &c.reads_content)
   }
 }
 
@@ -636,17 +704,19 @@ public struct CheckInstancesReply: WireMessage, Equatable {
   public var removed: Bool = false
   public var barredStudies: [StoreReply] = []
   public var spool: SpoolAnswer?
+  public var compared: [StoredStudy] = []
 
   public init() {}
   public init(
     instances: [InstanceState] = [], bucketLagMilliseconds: UInt64 = 0, removed: Bool = false,
-    barredStudies: [StoreReply] = [], spool: SpoolAnswer? = nil
+    barredStudies: [StoreReply] = [], spool: SpoolAnswer? = nil, compared: [StoredStudy] = []
   ) {
     self.instances = instances
     self.bucketLagMilliseconds = bucketLagMilliseconds
     self.removed = removed
     self.barredStudies = barredStudies
     self.spool = spool
+    self.compared = compared
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesReply>) { sfmedir__v1__check_instances_reply__init(c) }
@@ -656,6 +726,7 @@ public struct CheckInstancesReply: WireMessage, Equatable {
     try a.copy(&removed, &c.removed)
     try a.copy(&barredStudies, &c.barred_studies, &c.n_barred_studies)
     try a.copy(&spool, &c.spool)
+    try a.copy(&compared, &c.compared, &c.n_compared)
   }
 }
 
@@ -665,17 +736,19 @@ public struct InstanceState: WireMessage, Equatable {
   public var classUid: String = ""
   public var erased: Bool = false
   public var removed: Bool = false
+  public var differences: UInt32 = 0
 
   public init() {}
   public init(
     stored: Bool = false, intact: Bool = false, classUid: String = "", erased: Bool = false,
-    removed: Bool = false
+    removed: Bool = false, differences: UInt32 = 0
   ) {
     self.stored = stored
     self.intact = intact
     self.classUid = classUid
     self.erased = erased
     self.removed = removed
+    self.differences = differences
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__InstanceState>) { sfmedir__v1__instance_state__init(c) }
@@ -685,6 +758,7 @@ public struct InstanceState: WireMessage, Equatable {
     try a.copy(&classUid, &c.class_uid)
     try a.copy(&erased, &c.erased)
     try a.copy(&removed, &c.removed)
+    try a.copy(&differences, &c.differences)
   }
 }
 

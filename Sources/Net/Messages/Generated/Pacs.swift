@@ -66,6 +66,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
   public var droppedObjects: UInt64 = 0
   public var droppedCounts: [DroppedCount] = []
   public var dropped: [SpooledObject] = []
+  public var mirrors: [MirrorStatus] = []
 
   public init() {}
   public init(
@@ -74,7 +75,8 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     spoolBytes: UInt64 = 0, quotaBytes: UInt64 = 0, refusedObjects: UInt64 = 0,
     refused: [SpooledObject] = [], receivedObjects: UInt64 = 0, storedObjects: UInt64 = 0,
     answers: UInt64 = 0, problems: [String] = [], waiting: [SpooledObject] = [],
-    droppedObjects: UInt64 = 0, droppedCounts: [DroppedCount] = [], dropped: [SpooledObject] = []
+    droppedObjects: UInt64 = 0, droppedCounts: [DroppedCount] = [], dropped: [SpooledObject] = [],
+    mirrors: [MirrorStatus] = []
   ) {
     self.node = node
     self.title = title
@@ -95,6 +97,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     self.droppedObjects = droppedObjects
     self.droppedCounts = droppedCounts
     self.dropped = dropped
+    self.mirrors = mirrors
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GatewayStatusReply>) { sfmedir__v1__gateway_status_reply__init(c) }
@@ -118,6 +121,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     try a.copy(&droppedObjects, &c.dropped_objects)
     try a.copy(&droppedCounts, &c.dropped_counts, &c.n_dropped_counts)
     try a.copy(&dropped, &c.dropped, &c.n_dropped)
+    try a.copy(&mirrors, &c.mirrors, &c.n_mirrors)
   }
 }
 
@@ -153,67 +157,200 @@ public struct RefusedCount: WireMessage, Equatable {
   }
 }
 
-public struct SyncDayRequest: WireMessage, Equatable {
+public struct ComparisonKind: WireEnum {
+  public typealias Wire = Sfmedir__V1__ComparisonKind
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = ComparisonKind(rawValue: 0)
+  public static let fetch = ComparisonKind(rawValue: 1)
+  public static let list = ComparisonKind(rawValue: 2)
+  public static let proof = ComparisonKind(rawValue: 3)
+}
+
+public struct ComparePacsRequest: WireMessage, Equatable {
   public var pacs: String = ""
-  public var date: String = ""
-  public var compare: Bool = false
+  public var kind: ComparisonKind = ComparisonKind(rawValue: 0)
+  public var since: String = ""
+  public var until: String = ""
+  public var withoutUndated: Bool = false
+  public var readsContent: Bool = false
+  public var seconds: UInt32 = 0
+  public var comparison: UInt64 = 0
 
   public init() {}
   public init(
-    pacs: String = "", date: String = "", compare: Bool = false
+    pacs: String = "", kind: ComparisonKind = ComparisonKind(rawValue: 0), since: String = "",
+    until: String = "", withoutUndated: Bool = false, readsContent: Bool = false,
+    seconds: UInt32 = 0, comparison: UInt64 = 0
   ) {
     self.pacs = pacs
-    self.date = date
-    self.compare = compare
+    self.kind = kind
+    self.since = since
+    self.until = until
+    self.withoutUndated = withoutUndated
+    self.readsContent = readsContent
+    self.seconds = seconds
+    self.comparison = comparison
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SyncDayRequest>) { sfmedir__v1__sync_day_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SyncDayRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ComparePacsRequest>) { sfmedir__v1__compare_pacs_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ComparePacsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&pacs, &c.pacs)
-    try a.copy(&date, &c.date)
-    try a.copy(&compare, &c.compare)
+    try a.copy(&kind, &c.kind)
+    try a.copy(&since, &c.since)
+    try a.copy(&until, &c.until)
+    try a.copy(&withoutUndated, &c.without_undated)
+    try a.copy(&readsContent, &c.reads_content)
+    try a.copy(&seconds, &c.seconds)
+    try a.copy(&comparison, &c.comparison)
   }
 }
 
-public struct SyncedInstances: WireMessage, Equatable {
+public struct ComparedStudy: WireMessage, Equatable {
   public var studyUid: String = ""
-  public var instances: UInt32 = 0
-  public var missing: UInt32 = 0
-  public var fetched: UInt32 = 0
-  public var instanceUids: [String] = []
+  public var date: String = ""
+  public var instances: UInt64 = 0
+  public var missing: UInt64 = 0
+  public var fetched: UInt64 = 0
+  public var erased: UInt64 = 0
+  public var removed: UInt64 = 0
   public var problem: String = ""
   public var isCut: Bool = false
-  public var erased: UInt32 = 0
-  public var removed: UInt32 = 0
 
   public init() {}
   public init(
-    studyUid: String = "", instances: UInt32 = 0, missing: UInt32 = 0, fetched: UInt32 = 0,
-    instanceUids: [String] = [], problem: String = "", isCut: Bool = false, erased: UInt32 = 0,
-    removed: UInt32 = 0
+    studyUid: String = "", date: String = "", instances: UInt64 = 0, missing: UInt64 = 0,
+    fetched: UInt64 = 0, erased: UInt64 = 0, removed: UInt64 = 0, problem: String = "",
+    isCut: Bool = false
   ) {
     self.studyUid = studyUid
+    self.date = date
     self.instances = instances
     self.missing = missing
     self.fetched = fetched
-    self.instanceUids = instanceUids
-    self.problem = problem
-    self.isCut = isCut
     self.erased = erased
     self.removed = removed
+    self.problem = problem
+    self.isCut = isCut
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SyncedInstances>) { sfmedir__v1__synced_instances__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SyncedInstances, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ComparedStudy>) { sfmedir__v1__compared_study__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ComparedStudy, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&studyUid, &c.study_uid)
+    try a.copy(&date, &c.date)
     try a.copy(&instances, &c.instances)
     try a.copy(&missing, &c.missing)
     try a.copy(&fetched, &c.fetched)
-    try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
-    try a.copy(&problem, &c.problem)
-    try a.copy(&isCut, &c.is_cut)
     try a.copy(&erased, &c.erased)
     try a.copy(&removed, &c.removed)
+    try a.copy(&problem, &c.problem)
+    try a.copy(&isCut, &c.is_cut)
+  }
+}
+
+public struct ComparePacsReply: WireMessage, Equatable {
+  public var comparison: UInt64 = 0
+  public var expectedStudies: UInt64 = 0
+  public var studies: [ComparedStudy] = []
+  public var instanceUids: [String] = []
+  public var statement: [UInt8] = []
+  public var page: [UInt8] = []
+  public var signature: [UInt8] = []
+  public var certificates: String = ""
+  public var isLast: Bool = false
+
+  public init() {}
+  public init(
+    comparison: UInt64 = 0, expectedStudies: UInt64 = 0, studies: [ComparedStudy] = [],
+    instanceUids: [String] = [], statement: [UInt8] = [], page: [UInt8] = [],
+    signature: [UInt8] = [], certificates: String = "", isLast: Bool = false
+  ) {
+    self.comparison = comparison
+    self.expectedStudies = expectedStudies
+    self.studies = studies
+    self.instanceUids = instanceUids
+    self.statement = statement
+    self.page = page
+    self.signature = signature
+    self.certificates = certificates
+    self.isLast = isLast
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ComparePacsReply>) { sfmedir__v1__compare_pacs_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ComparePacsReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&comparison, &c.comparison)
+    try a.copy(&expectedStudies, &c.expected_studies)
+    try a.copy(&studies, &c.studies, &c.n_studies)
+    try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
+    try a.copy(&statement, &c.statement)
+    try a.copy(&page, &c.page)
+    try a.copy(&signature, &c.signature)
+    try a.copy(&certificates, &c.certificates)
+    try a.copy(&isLast, &c.is_last)
+  }
+}
+
+public struct MirrorDay: WireMessage, Equatable {
+  public var date: String = ""
+  public var studies: UInt64 = 0
+  public var missingObjects: UInt64 = 0
+  public var isCompared: Bool = false
+  public var isComplete: Bool = false
+  public var hasWrongCounts: Bool = false
+
+  public init() {}
+  public init(
+    date: String = "", studies: UInt64 = 0, missingObjects: UInt64 = 0, isCompared: Bool = false,
+    isComplete: Bool = false, hasWrongCounts: Bool = false
+  ) {
+    self.date = date
+    self.studies = studies
+    self.missingObjects = missingObjects
+    self.isCompared = isCompared
+    self.isComplete = isComplete
+    self.hasWrongCounts = hasWrongCounts
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MirrorDay>) { sfmedir__v1__mirror_day__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MirrorDay, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&date, &c.date)
+    try a.copy(&studies, &c.studies)
+    try a.copy(&missingObjects, &c.missing_objects)
+    try a.copy(&isCompared, &c.is_compared)
+    try a.copy(&isComplete, &c.is_complete)
+    try a.copy(&hasWrongCounts, &c.has_wrong_counts)
+  }
+}
+
+public struct MirrorProgress: WireMessage, Equatable {
+  public var days: [MirrorDay] = []
+  public var isCounted: Bool = false
+  public var rounds: UInt64 = 0
+  public var reachedDate: String = ""
+  public var beganAtMilliseconds: UInt64 = 0
+  public var comparedAtMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    days: [MirrorDay] = [], isCounted: Bool = false, rounds: UInt64 = 0, reachedDate: String = "",
+    beganAtMilliseconds: UInt64 = 0, comparedAtMilliseconds: UInt64 = 0
+  ) {
+    self.days = days
+    self.isCounted = isCounted
+    self.rounds = rounds
+    self.reachedDate = reachedDate
+    self.beganAtMilliseconds = beganAtMilliseconds
+    self.comparedAtMilliseconds = comparedAtMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MirrorProgress>) { sfmedir__v1__mirror_progress__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MirrorProgress, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&days, &c.days, &c.n_days)
+    try a.copy(&isCounted, &c.is_counted)
+    try a.copy(&rounds, &c.rounds)
+    try a.copy(&reachedDate, &c.reached_date)
+    try a.copy(&beganAtMilliseconds, &c.began_at_milliseconds)
+    try a.copy(&comparedAtMilliseconds, &c.compared_at_milliseconds)
   }
 }
 
@@ -263,8 +400,8 @@ public enum PacsGatewayMethods {
     "sfmedir.v1.PacsGateway/RetryRefused", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let discardRefused = Method<RefusedSelection, RefusedCount>(
     "sfmedir.v1.PacsGateway/DiscardRefused", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let syncDay = Method<SyncDayRequest, SyncedInstances>(
-    "sfmedir.v1.PacsGateway/SyncDay", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let comparePacs = Method<ComparePacsRequest, ComparePacsReply>(
+    "sfmedir.v1.PacsGateway/ComparePacs", clientStreams: false, serverStreams: true, idempotency: .unknown)
   public static let sendInstance = Method<SendInstanceHeader, SendInstanceReply>(
     "sfmedir.v1.PacsGateway/SendInstance", clientStreams: true, serverStreams: false, idempotency: .idempotent)
 }

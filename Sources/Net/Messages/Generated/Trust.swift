@@ -814,17 +814,19 @@ public struct NodeVerdict: WireMessage, Equatable {
   public var hasLoss: Bool = false
   public var unsafeFiles: UnsafeFiles?
   public var stillServes: Bool = false
+  public var mirrors: [MirrorStatus] = []
 
   public init() {}
   public init(
     problem: String = "", alarms: [String] = [], hasLoss: Bool = false,
-    unsafeFiles: UnsafeFiles? = nil, stillServes: Bool = false
+    unsafeFiles: UnsafeFiles? = nil, stillServes: Bool = false, mirrors: [MirrorStatus] = []
   ) {
     self.problem = problem
     self.alarms = alarms
     self.hasLoss = hasLoss
     self.unsafeFiles = unsafeFiles
     self.stillServes = stillServes
+    self.mirrors = mirrors
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeVerdict>) { sfmedir__v1__node_verdict__init(c) }
@@ -834,6 +836,7 @@ public struct NodeVerdict: WireMessage, Equatable {
     try a.copy(&hasLoss, &c.has_loss)
     try a.copy(&unsafeFiles, &c.unsafe_files)
     try a.copy(&stillServes, &c.still_serves)
+    try a.copy(&mirrors, &c.mirrors, &c.n_mirrors)
   }
 }
 

@@ -39,6 +39,7 @@ struct NodeReports: Sendable {
     var verdict = report.verdict ?? NodeVerdict()
     verdict.problem = sanitised(verdict.problem)
     verdict.alarms = verdict.alarms.prefix(20).map { String(sanitised($0).prefix(40)) }
+    verdict.mirrors = verdict.mirrors.prefix(8).filter { $0.encodedByteCount <= 20_000 }
     entries[node] = Entry(
       sequence: report.sequence, address: sanitised(report.address), purge: purge,
       purgeProblem: sanitised(report.purgeProblem), verdict: verdict,
