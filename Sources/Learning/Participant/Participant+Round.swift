@@ -158,7 +158,7 @@ extension Participant {
   private func supervise(_ progress: TrainerProgress?) async throws -> Pace {
     let now = site.clock.now
     let hours = site.settings.hours
-    let time = TrainingHours.localTime(site.clock.wallMilliseconds())
+    let time = DailyHours.localTime(site.clock.wallMilliseconds())
     var pace = Pace.outsideHours
     if hours.contains(time) { pace = await site.isUploading() ? .yieldingToUploads : .working }
     work.pace = pace

@@ -6,7 +6,7 @@ import DaemonSupport
 struct TrainingSettings: Sendable {
   /// The setup of the trainer, with the work folder of the campaign's trainer.
   let setup: TrainerSetup
-  let hours: TrainingHours
+  let hours: DailyHours
   /// The seed of the first consent to a campaign, or nil for a random one.
   let seed: UInt64?
   /// The folder that has a subfolder for each accepted campaign and for each trainer.
@@ -34,7 +34,7 @@ struct TrainingSettings: Sendable {
       cores: try table.integer("cores", default: 1, in: TrainerSetup.coreRange),
       memoryMiB: try table.integer("memory_mib", default: 2048, in: 256...(1 << 20)))
     let range = try table.string("hours", default: "always")
-    guard let hours = TrainingHours(range) else {
+    guard let hours = DailyHours(range) else {
       throw table.invalid(
         "hours", "is '\(range)'; write \"always\" or a range like \"20:00-06:00\"")
     }

@@ -215,7 +215,7 @@ import Testing
 
   @Test func trainingWaitsForItsHoursAndYieldsToUploads() async throws {
     try await ParticipantFixture.run { site in
-      let hour = TrainingHours.localTime(site.clock.wallMilliseconds()) / 3600
+      let hour = DailyHours.localTime(site.clock.wallMilliseconds()) / 3600
       try await site.restart(hours: "\((hour + 4) % 24):00-\((hour + 12) % 24):00")
       site.offer(try site.order(1))
       #expect(await site.decline() == "the site will not finish in time")

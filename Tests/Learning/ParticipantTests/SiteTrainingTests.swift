@@ -40,10 +40,10 @@ import Testing
   }
 
   @Test func hoursMaySpanMidnight() throws {
-    let night = try #require(TrainingHours("20:00-06:00"))
+    let night = try #require(DailyHours("20:00-06:00"))
     #expect([0, 21_599, 21_600, 71_999, 72_000].filter(night.contains) == [0, 21_599, 72_000])
     #expect(night.seconds(within: 144_000, after: 18_000) == 43_200)
-    #expect(TrainingHours("always")?.seconds(within: 100_000, after: 5) == 100_000)
+    #expect(DailyHours("always")?.seconds(within: 100_000, after: 5) == 100_000)
   }
 
   @Test func theEstimateNeedsAMinuteWithoutAPause() {
