@@ -83,16 +83,24 @@ extension Association {
 extension Association {
   /// Opens a DICOM association with the node at `address`, runs `body` with it, and then releases
   /// it. If `body` throws, the association is aborted.
+  package static func with<Value>(
+    _ request: Negotiation, at address: Address, tls: (context: TLSContext, name: String)? = nil,
+    loop: EventLoop, timeout: Duration, _ body: (Association) async throws -> Value
+  ) async throws -> Value {
+    try await open(request, at: address, tls: tls, loop: loop, timeout: timeout).releasing(body)
+  }
+
+  /// Opens a DICOM association with the node at `address`. The caller must release or abort it.
   ///
   /// - Parameters:
   ///   - request: the AE titles, and the SOP classes and transfer syntaxes to propose.
   ///   - tls: the TLS context, and the host name that the peer's certificate must have; nil
   ///     connects without encryption.
   ///   - timeout: the default limit of each wait for the peer.
-  package static func with<Value>(
-    _ request: Negotiation, at address: Address, tls: (context: TLSContext, name: String)? = nil,
-    loop: EventLoop, timeout: Duration, _ body: (Association) async throws -> Value
-  ) async throws -> Value {
+  package static func open(
+    _ request: Negotiation, at address: Address, tls: (context: TLSContext, name: String)?,
+    loop: EventLoop, timeout: Duration
+  ) async throws -> Association {
     let connector = SocketConnector(address: address, tls: tls?.context)
     let endpoints: [Endpoint] = try await withCheckedThrowingContinuation { continuation in
       connector.endpoints {
@@ -101,23 +109,27 @@ extension Association {
     }
     var failure = AssociationError.cancelled
     for endpoint in endpoints {
-      let association: Association
       do {
-        association = try await connect(connector, to: endpoint, loop, timeout)
+        let association = try await connect(connector, to: endpoint, loop, timeout)
         try await association.negotiate(request, name: tls?.name)
+        return association
       } catch {
         failure = error as? AssociationError ?? .transport("\(error)")
         if case .rejected = failure { break }
-        continue
       }
-      defer { association.abort() }
-      let value = try await body(association)
-      // The work is done, even if the peer does not confirm the release.
-      try? await association.submit(.release)
-      _ = try? await association.next(within: min(timeout, .seconds(5)))
-      return value
     }
     throw failure
+  }
+
+  /// Runs `body`, and then releases the association. If `body` throws, the association is aborted.
+  package func releasing<Value>(_ body: (Association) async throws -> Value) async rethrows -> Value
+  {
+    defer { abort() }
+    let value = try await body(self)
+    // The work is done, even if the peer does not confirm the release.
+    try? await submit(.release)
+    _ = try? await next(within: min(timeout, .seconds(5)))
+    return value
   }
 
   private static func connect(

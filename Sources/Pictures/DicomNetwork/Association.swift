@@ -22,7 +22,7 @@ package final class Association: TransportOwner, @unchecked Sendable {
   }
 
   private let loop: EventLoop
-  private let timeout: Duration
+  let timeout: Duration
   // The properties below are confined to the loop.
   private let transport: ByteTransport
   private var machine = UpperLayer()

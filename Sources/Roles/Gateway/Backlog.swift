@@ -76,6 +76,9 @@ struct Backlog {
     return !arriving.isEmpty
   }
 
+  /// Stops holding back these series.
+  mutating func endSeries(_ uids: Set<String>) { for uid in uids { arriving[uid] = nil } }
+
   /// Starts the oldest object that overtakes no copy of its instance, with others of its series,
   /// and returns them. A key object note overtakes no object.
   mutating func next() -> [SpoolEntry] {

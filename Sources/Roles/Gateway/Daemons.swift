@@ -13,8 +13,8 @@ protocol Daemons: Sendable {
   ) async throws
 
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
-  /// Returns whether a person has removed the study, or this series of it, as a whole.
-  func isRemoved(study: String, series: String?) async throws -> Bool
+  /// Returns what the archive has of up to 1000 studies that a PACS lists.
+  func compare(_ studies: [ListedStudy], readsContent: Bool) async throws -> [StoredStudy]
   /// Returns the owner's answers for those of up to 1000 studies that an erasure keeps out.
   func barred(among studies: [ListedStudy]) async throws -> [StoreReply]
   /// Asks the owner for the keys of the spool, or which of its instances are erased.

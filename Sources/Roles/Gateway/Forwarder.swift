@@ -91,6 +91,12 @@ final class Forwarder: Sendable {
     startMore()
   }
 
+  /// Releases series whose move has ended.
+  func endSeries(_ uids: Set<String>) {
+    backlog.withLock { $0.endSeries(uids) }
+    startMore()
+  }
+
   /// Releases each series after a pause without a new object. Nothing in DICOM marks the end of a
   /// series, and some senders open an association for each object.
   private func watchSeries() async throws {

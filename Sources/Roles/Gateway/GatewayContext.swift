@@ -17,6 +17,9 @@ final class GatewayContext: Sendable {
   let settings: GatewaySettings
   let spool: Spool
   let unkept: UnkeptObjects
+  let disk: any Disk
+  /// The folder with the progress of each mirror.
+  let mirrorFolder: String
   let site: any Daemons
   let loop: EventLoop
   let logger: Logger
@@ -43,6 +46,8 @@ final class GatewayContext: Sendable {
     seriesPause: Duration = .seconds(2)
   ) throws {
     self.settings = settings
+    self.disk = disk
+    mirrorFolder = folder + "-mirrors"
     self.site = site
     self.audit = audit
     self.loop = loop
@@ -107,11 +112,18 @@ final class GatewayContext: Sendable {
     _ pacs: PACSPeer, proposing syntaxes: [Syntax], providing: [String] = [],
     _ body: (Association) async throws -> Value
   ) async throws -> Value {
-    try await Association.with(
+    try await open(pacs, proposing: syntaxes, providing: providing).releasing(body)
+  }
+
+  /// Opens an association to a PACS. The caller must release or abort it.
+  func open(_ pacs: PACSPeer, proposing syntaxes: [Syntax], providing: [String] = []) async throws
+    -> Association
+  {
+    try await Association.open(
       Negotiation(
         from: settings.title, to: pacs.title, proposing: syntaxes, providing: providing),
       at: pacs.address, tls: pacs.caller.tlsName.flatMap { name in tls.map { ($1, name) } },
-      loop: loop, timeout: settings.timeout, body)
+      loop: loop, timeout: settings.timeout)
   }
 }
 

@@ -2,7 +2,6 @@ import Base
 import Cases
 import DaemonSupport
 import Dicom
-import DicomNetwork
 import Enrollment
 import Logging
 import Messages
@@ -16,7 +15,10 @@ package final class GatewayService: NodeService {
   let services: Services
   let reception: Reception
   let recovery: SpoolRecovery
+  let mirrors: Mirrors
   private let identity: Identity
+  /// The group for the mirrors' jobs, or nil if a test runs their steps.
+  private let workers: Workers?
   /// The site's erasures that wait for a purge, from the last bulletin.
   private let erasures = Locked<[PendingErasure]>([])
 
@@ -32,12 +34,18 @@ package final class GatewayService: NodeService {
       enrolment: certificate?.publicKey.digest ?? [],
       site: Site((owner, user)), audit: node.audit, loop: node.group.nextLoop(),
       logger: node.logger)
-    try self.init(context, identity: node.identity, readers: readers)
+    try self.init(context, identity: node.identity, readers: readers, workers: node.workers.group())
+    { [certificates = node.certificates] in certificates.identity.credentials }
   }
 
-  init(_ context: GatewayContext, identity: Identity, readers: Readers? = nil) throws {
+  init(
+    _ context: GatewayContext, identity: Identity, readers: Readers? = nil, workers: Workers? = nil,
+    signer: @escaping Proof.Signer
+  ) throws {
     self.identity = identity
+    self.workers = workers
     services = Services(context, readers: readers)
+    mirrors = Mirrors(services, identity: identity, signer: signer)
     reception = try Reception(services)
     recovery = try SpoolRecovery(services)
   }
@@ -52,9 +60,11 @@ package final class GatewayService: NodeService {
     recovery.start()
     services.queries.start()
     reception.start()
+    if let workers { for mirror in mirrors.all { mirror.start(on: workers) } }
   }
 
   package func stop() async {
+    await workers?.stop()
     reception.close()
     await context.stop()
   }
@@ -89,6 +99,7 @@ package final class GatewayService: NodeService {
   /// receipts about what stays. `logIndex` is ignored.
   package func purge(through logIndex: UInt64) async throws -> [String] {
     let pending = erasures.withLock { $0 }
+    for mirror in mirrors.all { mirror.forgetStudies() }
     // A key control entity of the former version lists no erasures.
     let remarks =
       try await pending.isEmpty
@@ -137,6 +148,7 @@ package final class GatewayService: NodeService {
     services.forwarder.report(into: &status)
     services.queries.report(into: &status)
     recovery.report(into: &status)
+    status.mirrors = mirrors.statuses
     return status
   }
 
@@ -168,6 +180,7 @@ package final class GatewayService: NodeService {
         "sfmedir_gateway_dropped_total", "Objects that the owner left out on purpose.",
         status.droppedCounts.first { $0.reasonName == reason }?.objects ?? 0, [("reason", reason)])
     }
+    mirrors.collect(into: &page)
   }
 
   // MARK: calls
@@ -183,18 +196,7 @@ package final class GatewayService: NodeService {
       call.audit(detail: "\(count) objects")
       return RefusedCount(objects: UInt64(count))
     }
-    router.streaming(PacsGatewayMethods.syncDay) { [self] call in
-      let request = try await call.receiveMessage()
-      try await withPACS(request.pacs, call.context) { pacs in
-        if !request.compare, let refusal = await services.rights(of: pacs.title).storeRefusal {
-          throw RPCError(.pacsFailed, refusal)
-        }
-        try await CatchUp(
-          context: context, forwarder: forwarder, pacs: pacs, request: request
-        )
-        .run { try await call.send($0) }
-      }
-    }
+    router.streaming(PacsGatewayMethods.comparePacs) { try await self.mirrors.serve($0) }
     router.streaming(PacsGatewayMethods.sendInstance) { try await self.sendInstance($0) }
   }
 
@@ -217,32 +219,15 @@ package final class GatewayService: NodeService {
     }
   }
 
-  /// Runs the body with the PACS of this title, or with the first one, and converts its errors.
-  /// UNAVAILABLE and FAILED_PRECONDITION mean that other objects would fail too.
+  /// Runs the body with the PACS of this title, and converts its errors.
   private func withPACS(
     _ title: String, _ call: CallContext, _ body: (PACSPeer) async throws -> Void
   ) async throws {
-    let settings = context.settings
-    guard let pacs = title.isEmpty ? settings.pacsPeers.first : settings.pacs(titled: title)
-    else {
-      throw RPCError(
-        .pacsFailed, "the gateway has no such [[pacs]]; it has \(settings.pacsPeers.map(\.title))")
-    }
-    call.audit(detail: pacs.title)
-    if let exclusion = await services.rights(of: pacs.title).exclusion {
-      throw RPCError(.pacsFailed, exclusion)
-    }
-    do { try await body(pacs) } catch {
-      let text = "\(pacs.title) at \(pacs.address): \(error)"
-      switch error as? AssociationError {
-      case .status(.unknownDestination):
-        throw RPCError(.pacsFailed, "\(text); add the destination \(settings.title) there")
-      case .status, .unsupported: throw RPCError(.aborted, text, reason: .pacsFailed)
-      case .some: throw RPCError(.unavailable, text, reason: .pacsFailed)
-      case nil where error is DicomError: throw RPCError(.invalidArgument, "\(error)")
-      case nil where error is DiskError: throw RPCError(.unavailable, "spool: \(error)")
-      case nil: throw error
-      }
+    let remote = try await mirrors.remote(titled: title, for: call)
+    do { try await body(remote.peer) } catch {
+      if error is DicomError { throw RPCError(.invalidArgument, "\(error)") }
+      if error is DiskError { throw RPCError(.unavailable, "spool: \(error)") }
+      throw remote.describe(error)
     }
   }
 }

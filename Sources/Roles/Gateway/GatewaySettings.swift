@@ -102,6 +102,7 @@ struct PACSPeer: Sendable {
   let address: Address
   let mayAskForCommitment: Bool
   let readsWithoutTLS: Bool
+  let mirror: MirrorSettings
 
   var title: String { caller.title }
 
@@ -110,6 +111,7 @@ struct PACSPeer: Sendable {
     address = try table.address("address")
     mayAskForCommitment = try table.boolean("storage_commitment", default: false)
     readsWithoutTLS = try table.boolean("read_without_tls", default: false)
+    mirror = try MirrorSettings(table)
   }
 }
 

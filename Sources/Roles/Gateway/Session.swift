@@ -11,6 +11,7 @@ struct Services: Sendable {
   let commitments: Commitments
   let verifyingSender: VerifyingSender
   let readers: Readers?
+  let arrivals = Arrivals()
 
   init(_ context: GatewayContext, readers: Readers?) {
     self.readers = readers
@@ -108,6 +109,7 @@ struct Session: Sendable {
       context.counters.withLock {
         if status == .success { $0.received += 1 } else { $0.turnedAway += 1 }
       }
+      try await services.arrivals.delayResponse(for: command.fields.string(.affectedInstance) ?? "")
       try await association.send(command.response(status))
       return status == .success
     }
@@ -220,6 +222,7 @@ struct Session: Sendable {
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
       let entry = try draft.commit(isNote ? .note : .object, title: title, instanceUID: uid)
       services.forwarder.add([(entry, header?.string(.seriesUID))])
+      services.arrivals.note(uid, header: header, sizeBytes: entry.sizeBytes)
     }
     return .success
   }

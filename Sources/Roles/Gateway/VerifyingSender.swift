@@ -76,7 +76,7 @@ final class VerifyingSender: Sendable {
     try await context.call(pacs, proposing: object.syntaxes + [Syntax(SOPClass.move)]) { peer in
       try await store(file, object, over: peer)
       try await peer.move(
-        [uids[2]], study: uids[0], series: uids[1], to: context.settings.title, id: Self.moveID)
+        [uids[2]], studies: [uids[0]], series: uids[1], to: context.settings.title, id: Self.moveID)
     }
     guard case .arrived(let copy) = copies.withLock({ $0[key] }) else {
       throw RPCError(

@@ -177,10 +177,15 @@ extension Site {
     return states
   }
 
-  /// Returns whether a person has removed the study, or this series of it, as a whole.
-  package func isRemoved(study: String, series: String?) async throws -> Bool {
-    let request = CheckInstancesRequest(studyUid: study, seriesUid: series ?? "")
-    return try await call(ImageOwnerMethods.checkInstances, request, seconds: 60).removed
+  /// Compares up to 1000 studies of a PACS with the archive (`CheckInstancesRequest.compared`).
+  package func compare(_ studies: [ListedStudy], readsContent: Bool) async throws -> [StoredStudy] {
+    let request = CheckInstancesRequest(compared: studies, readsContent: readsContent)
+    let reply = try await call(
+      ImageOwnerMethods.checkInstances, request, seconds: readsContent ? 3000 : 120)
+    guard !reply.compared.isEmpty || studies.isEmpty else {
+      throw RPCError(.unimplemented, "the owner's daemon has an older version; upgrade it")
+    }
+    return try Self.one(for: studies, reply.compared)
   }
 
   /// Returns the owner's answers for those of up to 1000 studies that an erasure keeps out.

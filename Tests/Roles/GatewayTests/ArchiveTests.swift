@@ -53,7 +53,7 @@ import Testing
     }
   }
 
-  @Test func catchUpFetchesNoStudyThatAnErasureKeepsOut() async throws {
+  @Test func syncFetchesNoStudyThatAnErasureKeepsOut() async throws {
     try await Hospital.run { hospital in
       hospital.change { state in
         let doubt = ItemFailure(RPCError(.erasureInDoubt, "officers decide"))
@@ -65,21 +65,21 @@ import Testing
           state.archived["3.\(number)"] = object
         }
       }
-      let parts = try await hospital.catchUp()
+      let parts = try await hospital.sync()
       #expect(
         parts.map { [$0.missing, $0.fetched, $0.erased] } == [[0, 0, 1], [1, 0, 0], [1, 1, 0]])
-      #expect(parts.map(\.problem) == ["", "officers decide", ""])
+      #expect(parts.map { $0.problem.contains("officers decide") } == [false, true, false])
       #expect(hospital.gateway.status.receivedObjects == 1)
     }
   }
 
-  @Test func catchUpCountsErasedInstancesAndDoesNotFetchThem() async throws {
+  @Test func syncCountsErasedInstancesAndDoesNotFetchThem() async throws {
     try await Hospital.run { hospital in
       hospital.change { state in
         state.erased = ["3.1"]
         state.archived = ["3.1": slice(1), "3.2": slice(2)]
       }
-      let parts = try await hospital.catchUp()
+      let parts = try await hospital.sync()
       #expect(parts.map { [$0.instances, $0.missing, $0.fetched, $0.erased] } == [[2, 1, 1, 1]])
       #expect(hospital.gateway.status.receivedObjects == 1)
     }
@@ -114,29 +114,6 @@ import Testing
       await #expect(throws: AssociationError.released) {
         try await hospital.call { _ = try await $0.receiveCommand() }
       }
-    }
-  }
-
-  @Test(arguments: [Status.outOfResources, .success])
-  func catchUpGetsEverythingFromAPACSThatCutsItsLists(ending: Status) async throws {
-    try await Hospital.run { hospital in
-      hospital.change { state in
-        state.limit = (10, ending)
-        for number in 0..<37 {
-          var object = slice(number)
-          object.set(.studyUID, "1.\(max(number, 12))")
-          object.set(.studyTime, "08\(max(number, 12))00")
-          state.archived["3.\(number)"] = object
-        }
-      }
-      let complete = try await hospital.catchUp()
-      #expect(complete.allSatisfy { !$0.isCut })
-      await eventually { hospital.state.stored.count == 37 }
-      hospital.change { state in
-        for uid in state.archived.keys { state.archived[uid]?.set(.studyTime, "000000") }
-      }
-      let parts = try await hospital.catchUp()
-      #expect(parts.first?.isCut == true)
     }
   }
 

@@ -41,7 +41,7 @@ import Testing
     }
   }
 
-  @Test(arguments: [false, true]) func catchUpFetchesNothingThatIsRemoved(asWhole: Bool)
+  @Test(arguments: [false, true]) func syncFetchesNothingThatIsRemoved(asWhole: Bool)
     async throws
   {
     try await Hospital.run { hospital in
@@ -49,11 +49,11 @@ import Testing
         state.removed = [asWhole ? slice(1).string(.studyUID) ?? "" : "3.1"]
         state.archived = ["3.1": slice(1), "3.2": slice(2)]
       }
-      let parts = try await hospital.catchUp()
-      let fetched: UInt32 = asWhole ? 0 : 1
+      let parts = try await hospital.sync()
+      let fetched: UInt64 = asWhole ? 0 : 1
       #expect(
         parts.map { [$0.missing, $0.fetched, $0.removed] } == [[fetched, fetched, 2 - fetched]])
-      #expect(hospital.gateway.status.receivedObjects == UInt64(fetched))
+      #expect(hospital.gateway.status.receivedObjects == fetched)
     }
   }
 }

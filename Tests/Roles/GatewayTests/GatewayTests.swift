@@ -229,15 +229,15 @@ import Testing
     }
   }
 
-  @Test func catchUpMovesOnlyWhatIsMissing() async throws {
+  @Test func syncMovesOnlyWhatIsMissing() async throws {
     try await Hospital.run { hospital in
       hospital.change {
         $0.archived = ["3.1": slice(1), "3.2": slice(2), "3.3": slice(3)]
-        $0.stored = ["3.2": []]
+        $0.stored = ["3.2": slice(2).bytes]
       }
-      var counts: [[UInt32]] = []
-      for compare in [true, false, false] {
-        counts += try await hospital.catchUp(compare: compare).map {
+      var counts: [[UInt64]] = []
+      for kind in [ComparisonKind.list, .fetch, .fetch] {
+        counts += try await hospital.sync(kind).map {
           [$0.instances, $0.missing, $0.fetched]
         }
       }

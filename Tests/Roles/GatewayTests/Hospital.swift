@@ -1,4 +1,5 @@
 import Base
+import Cases
 import DaemonSupport
 import Dicom
 import Enrollment
@@ -42,8 +43,14 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     var eventTypes: [Int] = []
     /// The PACS rejects so many associations.
     var rejections = 0
-    /// It cuts longer lists, and then ends with this status.
-    var limit = (matches: 1000, ending: Status.success)
+    var habits = PACSHabits()
+    /// The levels of the C-FIND requests that the PACS has got, and the number of its matches.
+    var finds: [String] = []
+    var matches = 0
+    /// The instances that it has sent.
+    var moved: [String] = []
+    /// The stored instances whose bytes the owner cannot read.
+    var rotten: Set<String> = []
   }
 
   let log = CapturedLog()
@@ -53,6 +60,7 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
   private let listener: Listener
   private(set) var disk = SimulatedDisk()
   private let spoolKey = SealingKey()
+  private let signingKey = SigningKey()
 
   var state: State { shared.withLock { $0 } }
   var address: Address { Address(host: "127.0.0.1", port: gateway.reception.portNumbers[0]) }
@@ -76,7 +84,8 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
 
   /// Starts a gateway with what a power failure would leave.
   func restart(
-    _ settings: String = "", quietTime: Duration = .zero, pacsHost: String = "127.0.0.1"
+    _ settings: String = "", quietTime: Duration = .zero, pacsHost: String = "127.0.0.1",
+    pacs: String = "mirror = 'always'"
   ) async throws {
     var random = SplitMix64(seed: 1)
     disk = disk.afterCrash(.dropAll, &random)
@@ -91,6 +100,7 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
       from = ["127.0.0.1"]
       address = "\(pacsHost):\(listener.port)"
       storage_commitment = true
+      \(pacs)
       """
     var settings = try GatewaySettings(ConfigurationFile(path: "pacs.toml", text: text))
     settings.quietTime = quietTime
@@ -99,8 +109,16 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
       disk: disk, site: self, audit: self, loop: loop, logger: log.logger,
       backoff: Backoff(first: .milliseconds(1), longest: .milliseconds(32)),
       seriesPause: .milliseconds(20))
-    gateway = try GatewayService(
-      context, identity: Identity(cluster: "test", role: .gateway, node: "g")!)
+    let identity = Identity(cluster: "test", role: .gateway, node: "g")!
+    let times = (Timestamp.earliest, Runtime.clock.wallTime() + .days(1))
+    let authority = try Certificate.authority(
+      signingKey, organization: "test", name: "test", from: times.0, to: times.1)
+    let own = try authority.issue(
+      to: signingKey.publicKey, name: "g", uri: identity.uri, signedWith: signingKey, from: times.0,
+      to: times.1)
+    let credentials = Credentials(
+      certificatePEM: own.pem, privateKeyPEM: signingKey.pem, authorityPEM: authority.pem)
+    gateway = try GatewayService(context, identity: identity) { credentials }
     await gateway.start()
     guard state.siteError?.code != .unavailable else { return }
     await eventually {
@@ -157,15 +175,17 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     return state.reports[0].items(.failedInstances).map { $0.integer(.failureReason)! }
   }
 
-  func catchUp(compare: Bool = false) async throws -> [SyncedInstances] {
-    let services = gateway.services
-    var parts: [SyncedInstances] = []
-    try await CatchUp(
-      context: services.context, forwarder: services.forwarder,
-      pacs: services.context.settings.pacsPeers[0],
-      request: SyncDayRequest(date: "20260101", compare: compare)
-    ).run { parts.append($0) }
-    return parts
+  /// Runs a comparison as a person asks for it, and returns all replies.
+  func replies(to request: ComparePacsRequest) async throws -> [ComparePacsReply] {
+    let replies = Locked<[ComparePacsReply]>([])
+    try await gateway.mirrors.comparison(request, gateway.mirrors.all[0].remote, for: "ada")
+      .run { reply in replies.withLock { $0.append(reply) } }
+    return replies.withLock { $0 }
+  }
+
+  func sync(_ kind: ComparisonKind = .fetch) async throws -> [ComparedStudy] {
+    try await replies(to: ComparePacsRequest(kind: kind)).flatMap(\.studies)
+      .sorted { $0.studyUid < $1.studyUid }
   }
 
   // MARK: the site
@@ -228,8 +248,35 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     return answer
   }
 
-  func isRemoved(study: String, series: String?) -> Bool {
-    !state.removed.isDisjoint(with: [study, series ?? study])
+  func compare(_ studies: [ListedStudy], readsContent: Bool) throws -> [StoredStudy] {
+    let state = state
+    let files = try state.stored.mapValues {
+      let set = try DataSet($0[...], transferSyntax: TransferSyntax.implicitLittleEndian)
+      return DicomAttributes(
+        patientID: set.short(.patientID), patientName: set.short(.patientName),
+        accession: set.short(.accession), studyUid: set.short(.studyUID),
+        studyDate: set.short(.studyDate))
+    }
+    let known = try states(of: studies.flatMap(\.series).flatMap(\.instanceUids))
+    return studies.map { study in
+      func differences(_ file: DicomAttributes) -> UInt32 {
+        let values = ListedValues(of: file, listed: study)
+        return (values.contains(.patientID) ? values.union(.patient) : values).rawValue
+      }
+      let own = files.filter { $0.value.studyUid == study.studyUid }
+      var answer = StoredStudy(
+        files: UInt64(own.count), isIntact: state.damaged.isDisjoint(with: own.keys),
+        differences: own.values.map(differences).reduce(0, |),
+        removed: state.removed.contains(study.studyUid))
+      for uid in study.series.flatMap(\.instanceUids) {
+        var one = known[uid]!
+        one.removed = one.removed || answer.removed
+        one.intact = one.intact && !(readsContent && state.rotten.contains(uid))
+        one.differences = files[uid].map(differences) ?? 0
+        answer.instances.append(one)
+      }
+      return answer
+    }
   }
 
   /// The next answers about the buckets. Afterwards they have everything.
@@ -274,16 +321,6 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     }
   }
 
-  private func matches(_ keys: DataSet) -> [DataSet] {
-    let times = keys.string(.studyTime)?.split(separator: "-").map(String.init) ?? ["", "9"]
-    return state.archived.values.filter { object in
-      (times[0]...times[1]).contains(object.string(.studyTime) ?? "")
-        && [DicomTag.studyUID, .seriesUID, .instanceUID].allSatisfy { tag in
-          keys.string(tag)?.split(separator: "\\").contains { $0 == object.string(tag)! } ?? true
-        }
-    }
-  }
-
   private func serve(_ command: Command, _ peer: Association) async throws {
     let data = try await peer.receiveDataSet(of: command, maximumBytes: 1 << 20)
     let uid = data.string(.instanceUID) ?? ""
@@ -291,20 +328,8 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     switch command.operation {
     // Like Orthanc, it keeps the first copy of an instance.
     case .store: change { $0.archived[uid] = $0.archived[uid] ?? data }
-    case .move: try await send(matches(data))
-    case .find:
-      let tag =
-        ["STUDY": DicomTag.studyUID, "SERIES": .seriesUID][data.string(.level)] ?? .instanceUID
-      let found = Dictionary(matches(data).map { ($0.string(tag)!, $0) }) { $1 }.sorted {
-        $0.key < $1.key
-      }
-      if found.count > state.limit.matches { status = state.limit.ending }
-      for (_, object) in found.prefix(state.limit.matches) {
-        var response = command.response(.pending)
-        response.fields.set(.dataSetType, 0)
-        try await peer.send(response)
-        try await peer.send(data: object.bytes)
-      }
+    case .move: status = try await move(data, peer)
+    case .find: status = try await find(data, command, peer)
     default:
       change {
         $0.reports.append(data)

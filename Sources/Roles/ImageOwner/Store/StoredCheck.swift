@@ -49,63 +49,111 @@ struct StoredCheck {
       return CheckInstancesReply(
         barredStudies: try await ErasureRule.barred(among: request.studies, in: draft))
     }
+    if !request.compared.isEmpty {
+      return CheckInstancesReply(compared: try await StudyCheck(draft, request).answers())
+    }
     if request.instanceUids.isEmpty, request.studyUid.isEmpty {
       let state = try await owner.ask(MasterCloudMethods.clusterStatus, Empty(), context)
       return CheckInstancesReply(bucketLagMilliseconds: state.bucketLagMilliseconds)
     }
-    let tokens = request.instanceUids.map { draft.naming.token(.instance, $0) }
-    let wholes = wholes(in: request, by: draft.naming)
+    let series = SeriesQuestion(
+      study: request.studyUid, series: request.seriesUid, instances: request.instanceUids)
+    let answer = try await Self.states(of: [series], in: draft)[0]
+    return CheckInstancesReply(instances: answer.instances, removed: answer.isRemoved)
+  }
+
+  /// Returns the states of the instances of several series, with few lookups.
+  static func states(of all: [SeriesQuestion], in draft: Draft) async throws -> [SeriesAnswer] {
+    let tokens = all.map { $0.tokens(by: draft.naming) }
+    let everyToken = Array(tokens.joined())
+    let wholes = Array(Set(all.flatMap { $0.wholes(by: draft.naming) }))
     draft.erased.ask(for: wholes.map(\.bytes))
     try await draft.load(
-      tokens + wholes.map(\.bytes), .descriptions,
-      study: request.studyUid.isEmpty ? nil : draft.naming.studyID(uid: request.studyUid),
-      typed: TombstoneLedger.names(of: tokens, in: wholes) + [KeptOut.keysRow.id])
+      everyToken + wholes.map(\.bytes), .descriptions,
+      typed: TombstoneLedger.names(of: everyToken, in: wholes) + [KeptOut.keysRow.id])
     try await draft.loadImported { former in
-      let subjects = self.wholes(in: request, by: former)
-      let instances = request.instanceUids.map { former.token(.instance, $0) }
+      let subjects = all.flatMap { $0.wholes(by: former) }
+      let instances = all.flatMap { $0.tokens(by: former) }
       return TombstoneLedger.names(of: instances + subjects.map(\.bytes), in: subjects)
     }
     let ledger = TombstoneLedger(draft)
-    try await ledger.load(tokens, in: wholes)
-    let unexplained = tokens.filter { token in
+    try await ledger.load(everyToken, in: wholes)
+    let unexplained = everyToken.filter { token in
       let copies = draft.found.copies(token)
       let known = ledger.written(of: token).map(\.fileID)
       return !copies.contains(where: draft.isVisible)
         && copies.contains { !known.contains($0.file.fileID) }
     }
     try await ledger.findKeptCopies(of: unexplained, in: wholes)
-    let admission = draft.importedAdmission { $0.studyID(uid: request.studyUid) }
+    return zip(all, tokens).map { answer($0, tokens: $1, ledger, draft) }
+  }
+
+  private static func answer(
+    _ question: SeriesQuestion, tokens: [[UInt8]], _ ledger: TombstoneLedger, _ draft: Draft
+  ) -> SeriesAnswer {
+    let admission = draft.importedAdmission { $0.studyID(uid: question.study) }
     func wasErased(_ name: (SiteNaming) -> [UInt8]) -> Bool {
       draft.formerNamings.contains { draft.importedErasure(of: name($0)).erasure > admission }
     }
-    let isRemoved = wholes.enumerated().contains { at, subject in
-      ledger.removal(of: subject) != nil || draft.found.match(subject.bytes).erased
-        || draft.importedRemoval { self.wholes(in: request, by: $0)[at] } != nil
-        || wasErased { self.wholes(in: request, by: $0)[at].bytes }
+    var answer = SeriesAnswer()
+    for (at, subject) in question.wholes(by: draft.naming).enumerated()
+    where ledger.removal(of: subject) != nil || draft.found.match(subject.bytes).erased
+      || draft.importedRemoval(of: { question.wholes(by: $0)[at] }) != nil
+      || wasErased({ question.wholes(by: $0)[at].bytes })
+    {
+      answer.removedLevels.append(subject.level)
     }
-    let states = zip(request.instanceUids, tokens).map { uid, token in
-      guard let copy = draft.found.copies(token).first(where: draft.isVisible) else {
-        let erased = draft.found.match(token).erased || wasErased { $0.token(.instance, uid) }
+    for (uid, token) in zip(question.instances, tokens) {
+      let copy = draft.found.copies(token).first(where: draft.isVisible)
+      var state = InstanceState(stored: copy != nil)
+      var file: (copy: FileCopy, dicom: DicomAttributes)?
+      if let copy, let metadata = copy.opened?.metadata, let dicom = metadata.dicom,
+        dicom.instanceUid == uid
+      {
+        state.intact = metadata.damage.isEmpty
+        state.classUid = dicom.classUid
+        file = (copy, dicom)
+      } else if copy != nil {
+        state.erased = draft.found.match(token).erased
+      } else {
+        state.erased = draft.found.match(token).erased || wasErased { $0.token(.instance, uid) }
         let own = ledger.tombstones(of: token)
         let imported = draft.formerNamings.flatMap {
           draft.importedTombstones(of: $0.token(.instance, uid), hasOwn: !own.isEmpty)
         }
-        let removed = isRemoved || (own + imported).lastRemoval != nil
-        return InstanceState(erased: erased, removed: removed && !erased)
+        state.removed = !state.erased && (answer.isRemoved || (own + imported).lastRemoval != nil)
       }
-      guard let metadata = copy.opened?.metadata, let dicom = metadata.dicom,
-        dicom.instanceUid == uid
-      else { return InstanceState(stored: true, erased: draft.found.match(token).erased) }
-      return InstanceState(stored: true, intact: metadata.damage.isEmpty, classUid: dicom.classUid)
+      answer.instances.append(state)
+      answer.files.append(file)
     }
-    return CheckInstancesReply(instances: states, removed: isRemoved)
+    return answer
   }
+}
 
-  /// Returns the study and the series that the request names.
-  private func wholes(in request: CheckInstancesRequest, by naming: SiteNaming) -> [Subject] {
-    if request.studyUid.isEmpty { return [] }
-    let dicom = DicomAttributes(studyUid: request.studyUid, seriesUid: request.seriesUid)
+/// The UIDs of some instances, and those of their study and series, which may be empty.
+struct SeriesQuestion {
+  let study: String
+  let series: String
+  let instances: [String]
+
+  func tokens(by naming: SiteNaming) -> [[UInt8]] { instances.map { naming.token(.instance, $0) } }
+
+  /// Returns the study and the series that the question names.
+  func wholes(by naming: SiteNaming) -> [Subject] {
+    if study.isEmpty { return [] }
+    let dicom = DicomAttributes(studyUid: study, seriesUid: series)
     let place = naming.lineage(of: FileMetadata(dicom: dicom))
-    return request.seriesUid.isEmpty ? [.study(place.study)] : place.removable
+    return series.isEmpty ? [.study(place.study)] : place.removable
   }
+}
+
+/// The states of the instances of a ``SeriesQuestion``.
+struct SeriesAnswer {
+  var instances: [InstanceState] = []
+  /// The visible file of each instance, or nil if it has none whose description opens.
+  var files: [(copy: FileCopy, dicom: DicomAttributes)?] = []
+  /// Which of study and series were removed or erased as a whole.
+  var removedLevels: [SubjectLevel] = []
+
+  var isRemoved: Bool { !removedLevels.isEmpty }
 }

@@ -1,0 +1,220 @@
+import Base
+import Cases
+import Messages
+import RPC
+
+/// Compares some studies object by object over one association, and fetches what they lack.
+struct Batch: Sendable {
+  private(set) var studies: [StudyWork]
+  private let comparison: Comparison
+
+  /// The most moves for one study: a sample of a correction, its rest, new objects, and those that
+  /// the study has got meanwhile.
+  private static let passes = 5
+  /// How long a fetched object may wait in the spool: while nothing is stored, and at most.
+  private static let stall = Duration.seconds(60)
+  private static let longestWait = Duration.seconds(3600)
+
+  private var remote: RemotePACS { comparison.remote }
+
+  init(_ studies: [StudyWork], _ comparison: Comparison) {
+    self.studies = studies
+    self.comparison = comparison
+  }
+
+  /// Whether the PACS has not sent an object that it was asked for.
+  var hasUnsent: Bool { unsentCount > 0 }
+  var unsentCount: Int {
+    studies.reduce(0) { sum, work in sum + work.asked.subtracting(work.arrived).count }
+  }
+
+  /// Compares and fetches. A second run asks again for what has not arrived.
+  mutating func run() async throws {
+    try await PACSLink.with(remote, hours: comparison.hours) { link in
+      var lister = ContentsLister(link, comparison.habits)
+      var open = Array(studies.indices)
+      for at in open {
+        studies[at].asked = studies[at].arrived
+        if studies[at].contents.doubt != nil { studies[at].movedWhole = [] }
+      }
+      for pass in 0...Self.passes {
+        for at in open {
+          let earlier = pass == 0 ? nil : studies[at].contents
+          studies[at].take(try await lister.contents(of: studies[at].study, after: earlier))
+        }
+        open.removeAll { studies[$0].bar != nil }
+        await link.close()
+        try await awaitSpool(open)
+        try await judge(open)
+        guard comparison.fetches, pass < Self.passes else { return }
+        open = try await fetch(open, over: link)
+        if open.isEmpty { return }
+      }
+    }
+  }
+
+  /// Returns the results, and remembers why objects are still missing.
+  func finish() -> [StudyOutcome] {
+    for work in studies {
+      for uid in work.asked {
+        let found = work.difference(of: uid, remote)
+        remote.remember { memory in
+          guard let (cause, text) = found, [.notSent, .dropped, .unreadable].contains(cause) else {
+            memory.failures[uid.hashValue] = nil
+            return
+          }
+          let count = (memory.failures[uid.hashValue]?.count ?? 0) + 1
+          memory.failures[uid.hashValue] = .init(cause: cause, text: text, count: count)
+        }
+      }
+    }
+    return studies.map { $0.outcome(remote, withUIDs: comparison.returnsUIDs) }
+  }
+
+  // MARK: The archive
+
+  /// Waits until the listed objects have left the spool. They count only in the archive.
+  private func awaitSpool(_ open: [Int]) async throws {
+    var pending = open.flatMap { studies[$0].instances }
+    let end = Instant.now + Self.longestWait
+    var progress = (stored: UInt64(0), time: Instant.now)
+    var pause = Duration.milliseconds(5)
+    while true {
+      pending = pending.filter(remote.forwarder.isPending)
+      let stored = remote.context.counters.withLock { $0.stored }
+      if stored != progress.stored { progress = (stored, .now) }
+      if pending.isEmpty || Instant.now > min(end, progress.time + Self.stall) { return }
+      try await Runtime.clock.sleep(for: pause)
+      pause = min(pause * 1.25, .milliseconds(250))
+    }
+  }
+
+  /// Asks the owner for the state of each listed instance.
+  private mutating func judge(_ open: [Int]) async throws {
+    // Reading takes long, and a call has a deadline.
+    let size = comparison.readsContent ? 100 : RowLimits.targets
+    var call: [(at: Int, study: ListedStudy)] = []
+    var room = size
+    for at in open {
+      studies[at].states = [:]
+      studies[at].removed = []
+      let all = studies[at].contents.stored.map { ($0.uid, $0.series.instances.sorted()) }
+      // A study without a listed series may still have been removed.
+      for (uid, instances) in all.isEmpty ? [("", [])] : all {
+        for start in stride(from: 0, to: max(1, instances.count), by: size) {
+          let some = Array(instances[start...].prefix(size))
+          if max(1, some.count) > room {
+            try await ask(exchange(&call, with: []))
+            room = size
+          }
+          room -= max(1, some.count)
+          if call.last?.at != at { call.append((at, studies[at].study.listed)) }
+          call[call.count - 1].study.series.append(ListedSeries(seriesUid: uid, instanceUids: some))
+        }
+      }
+    }
+    if !call.isEmpty { try await ask(call) }
+    for at in open { studies[at].conclude(remote, trustsMemory: comparison.trustsMemory) }
+  }
+
+  private mutating func ask(_ call: [(at: Int, study: ListedStudy)]) async throws {
+    let answers = try await remote.context.site.compare(
+      call.map(\.study), readsContent: comparison.readsContent)
+    for ((at, study), answer) in zip(call, answers) {
+      let uids = study.series.flatMap(\.instanceUids)
+      guard uids.count == answer.instances.count else {
+        throw RPCError(.internalError, "the owner has answered for other instances")
+      }
+      studies[at].states.merge(zip(uids, answer.instances)) { $1 }
+      studies[at].removed.formUnion(answer.removedSeries + (answer.removed ? [study.studyUid] : []))
+    }
+  }
+
+  // MARK: The PACS
+
+  /// Fetches what was not asked for yet. Returns the places of the studies that it has asked for.
+  private mutating func fetch(_ open: [Int], over link: PACSLink) async throws -> [Int] {
+    var fetcher = Fetcher(link)
+    var wishes: [Fetcher.Wish] = []
+    var wholeStudies: Set<String> = []
+    var touched: [Int] = []
+    for at in open {
+      let isMoved = try await moveDoubtful(at, with: &fetcher)
+      let wanted = isMoved ? [] : wanted(at)
+      if isMoved || !wanted.isEmpty { touched.append(at) }
+      studies[at].asked.formUnion(wanted)
+      let work = studies[at]
+      if !wanted.isEmpty, wanted.count == work.contents.count, work.contents.doubt == nil {
+        wholeStudies.insert(work.study.uid)
+      }
+      for (uid, series) in work.contents.stored {
+        let own = series.instances.intersection(wanted).sorted()
+        guard !own.isEmpty, !uid.isEmpty else { continue }
+        wishes.append(
+          Fetcher.Wish(
+            study: work.study.uid, series: uid, instances: own,
+            isWholeSeries: own.count == series.instances.count && series.doubt == nil))
+      }
+    }
+    // What has arrived before an error counts as fetched in the next run.
+    defer {
+      for at in touched {
+        for uid in studies[at].instances {
+          if fetcher.arrived[uid] != nil { studies[at].arrived.insert(uid) }
+          if let problem = fetcher.problems[uid] { studies[at].problems[uid] = problem }
+        }
+      }
+    }
+    try await fetcher.fetch(wishes, wholeStudies: wholeStudies)
+    return touched
+  }
+
+  /// Returns the instances of a study to fetch next.
+  private mutating func wanted(_ at: Int) -> Set<String> {
+    let work = studies[at]
+    let candidates = work.instances.filter { uid in
+      guard work.isAbsent(uid) || work.outdatedValues(of: uid) != nil else { return false }
+      return !work.asked.contains(uid) && !work.arrived.contains(uid)
+        && !remote.forwarder.isSpooled(uid) && !comparison.postpones(uid)
+    }
+    var corrections: Set<String> = []
+    for (values, uids) in Dictionary(grouping: candidates, by: work.outdatedValues) {
+      guard let values else { continue }
+      // Many archives correct only their database. One object shows whether this one sends more.
+      let isNew = studies[at].sampled.insert(values).inserted
+      let isRefused = work.instances.contains {
+        work.outdatedValues(of: $0) == values && remote.forwarder.isSpooled($0)
+      }
+      if !isRefused { corrections.formUnion(isNew ? uids.prefix(1) : uids[...]) }
+    }
+    // The owner refuses a new object of another patient until the study is corrected.
+    return corrections.isEmpty ? Set(candidates.filter(work.isAbsent)) : corrections
+  }
+
+  /// Moves the study or those of its series whose lists may be cut. Returns whether it has.
+  private mutating func moveDoubtful(_ at: Int, with fetcher: inout Fetcher) async throws -> Bool {
+    let work = studies[at]
+    let study = work.study.uid
+    guard !work.removed.contains(study) else { return false }
+    let doubtful: [String?] =
+      work.contents.doubt != nil && !work.movedWhole.contains(study)
+      ? [nil] : work.contents.stored.filter { $0.series.doubt != nil }.map(\.uid)
+    var hasMoved = false
+    for series in doubtful {
+      let mark = work.mark(ofMoving: series ?? study)
+      guard work.movedWhole.union(work.removed).isDisjoint(with: [series ?? study, study]),
+        !comparison.trustsMemory || !remote.memory.withLock({ $0.settled.contains(mark) })
+      else { continue }
+      let listed = series.map { work.contents.series[$0]?.instances.sorted() ?? [] }
+      let (arrived, succeeded) = try await fetcher.fetchAll(
+        study: study, series: series, listed: listed ?? work.instances)
+      studies[at].take(moved: arrived, of: series, succeeded: succeeded)
+      let contents = studies[at].contents
+      if succeeded, series.map({ contents.series[$0]?.doubt }) ?? contents.doubt != nil {
+        remote.remember { $0.settled.insert(mark) }
+      }
+      hasMoved = true
+    }
+    return hasMoved
+  }
+}

@@ -1,0 +1,92 @@
+import Dicom
+import Messages
+
+/// Objects of one series that are not in the archive as the PACS lists them, and why.
+struct Difference: Sendable {
+  /// The causes, with their names in a proof (docs/formats/proof.md).
+  enum Cause: String, Sendable, CaseIterable {
+    case notListed = "not_listed"
+    case notFetched = "not_fetched"
+    case notSent = "not_sent"
+    case waiting, refused, dropped, unreadable, outdated, misplaced
+    case erasureInDoubt = "erasure_in_doubt"
+    case listedDifferently = "listed_differently"
+    case erased, removed
+
+    /// Whether the mirror is complete in spite of such objects.
+    var isAccepted: Bool { [.listedDifferently, .erased, .removed].contains(self) }
+
+    var text: String {
+      switch self {
+      case .notListed: "the PACS may have further objects"
+      case .notFetched: "not fetched yet"
+      case .notSent: "the PACS lists it, but does not send it"
+      case .waiting: "it waits in the gateway's spool"
+      case .refused: "the archive has refused it; see 'sfmedir admin pacs status'"
+      case .dropped: "it has arrived, but is not stored; see 'sfmedir admin pacs status'"
+      case .unreadable: "the stored file is damaged, or cannot be read"
+      case .outdated: "the PACS lists other values, and its copy is not fetched yet"
+      case .misplaced: "the PACS lists it under another patient, study or series than it states"
+      case .erasureInDoubt: "it may be of an erased patient"
+      case .listedDifferently: "the PACS lists other values than its own file states"
+      case .erased: "officers have erased it here"
+      case .removed: "a person has removed it here"
+      }
+    }
+  }
+
+  let cause: Cause
+  /// The Series Instance UID, or empty if the whole study is meant.
+  var series = ""
+  /// The SOP Instance UIDs, as far as they are known.
+  var instances: [String] = []
+  var count = 0
+  var detail = ""
+
+  var text: String { detail.isEmpty ? cause.text : "\(cause.text) (\(detail))" }
+}
+
+/// The result of comparing one study.
+struct StudyOutcome: Sendable {
+  let uid: String
+  /// The study's day, or nil if it has no valid date.
+  let day: Int?
+  /// The numbers of series and objects that the PACS lists, without the gateway's own answers.
+  var series = 0
+  var objects = 0
+  var ownAnswers = 0
+  /// The number of series whose listed objects are all readable, and the number of such objects.
+  var readableSeries = 0
+  var readable = 0
+  /// The number of objects that were missing or outdated at first, and how many of them are stored.
+  var missing = 0
+  var fetched = 0
+  var differences: [Difference] = []
+  /// The UIDs of all listed instances, if the comparison was asked for them.
+  var instanceUIDs: [String] = []
+  var hasWrongCounts = false
+
+  init(_ study: PACSStudy) {
+    uid = study.uid
+    day = study.day
+  }
+
+  /// The differences that keep the study from being complete.
+  var faults: [Difference] { differences.filter { !$0.cause.isAccepted } }
+
+  func count(of cause: Difference.Cause) -> Int {
+    differences.reduce(0) { $1.cause == cause ? $0 + $1.count : $0 }
+  }
+
+  var message: ComparedStudy {
+    let faults = faults
+    var problems: [String] = []
+    for text in faults.map(\.text) where !problems.contains(text) { problems.append(text) }
+    return ComparedStudy(
+      studyUid: uid, date: day.map { CalendarDay(number: $0).text } ?? "",
+      instances: UInt64(objects), missing: UInt64(missing), fetched: UInt64(fetched),
+      erased: UInt64(count(of: .erased)), removed: UInt64(count(of: .removed)),
+      problem: problems.prefix(3).joined(separator: "; "),
+      isCut: faults.contains { $0.cause == .notListed })
+  }
+}

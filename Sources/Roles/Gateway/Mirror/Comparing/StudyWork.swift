@@ -1,0 +1,187 @@
+import Base
+import Cases
+import Messages
+
+/// One study during its comparison: what the PACS lists, what the archive has, and what was tried.
+struct StudyWork: Sendable {
+  let study: PACSStudy
+  /// The owner's answer if an erasure keeps the study out.
+  let bar: StoreReply?
+  var contents = StudyContents()
+  var states: [String: InstanceState] = [:]
+  /// The UIDs of the study and of its series, if they were removed or erased as a whole.
+  var removed: Set<String> = []
+  /// The instances that were asked for, and those of them that have reached the spool.
+  var asked: Set<String> = []
+  var arrived: Set<String> = []
+  /// What the PACS has answered for instances that it has not sent.
+  var problems: [String: String] = [:]
+  /// The UIDs of the study and of its series, if they were moved whole because of a doubt.
+  var movedWhole: Set<String> = []
+  /// The differences for which one object was fetched, to learn whether the PACS sends new values.
+  var sampled: Set<ListedValues> = []
+  /// The differences that the PACS's own files have.
+  private var settled: Set<ListedValues> = []
+  /// The instances that were missing or outdated at some time.
+  private var lacked: Set<String> = []
+  private var hasWrongCounts = false
+
+  init(_ study: PACSStudy, bar: StoreReply?) {
+    self.study = study
+    self.bar = bar
+  }
+
+  var instances: [String] { contents.stored.flatMap { $0.series.instances.sorted() } }
+
+  /// Returns the number under which ``RemotePACS/Memory/settled`` has these differences.
+  static func mark(_ values: ListedValues, of study: PACSStudy) -> Int {
+    // A merge here changes `patient`, but nothing in the PACS.
+    [study.fingerprint, Int(values.subtracting(.patient).rawValue)].hashValue
+  }
+
+  /// Returns the same for a move of the study, or of a series, with the present lists.
+  func mark(ofMoving uid: String) -> Int {
+    [uid.hashValue, contents.count, study.statedInstances ?? 0].hashValue
+  }
+
+  // MARK: Learning
+
+  /// Takes a new listing. Keeps what a move has added to a doubtful list.
+  mutating func take(_ new: StudyContents) {
+    if states.isEmpty { hasWrongCounts = study.statedInstances.map { $0 != new.count } ?? false }
+    let old = exchange(&contents, with: new)
+    for (uid, series) in old.series
+    where movedWhole.contains(uid) || movedWhole.contains(study.uid) {
+      contents.series[uid, default: series].instances.formUnion(series.instances)
+      if series.doubt == nil { contents.series[uid]?.doubt = nil }
+    }
+    if movedWhole.contains(study.uid), old.doubt == nil { contents.doubt = nil }
+  }
+
+  /// Takes what the move of the whole study, or of a series, has brought.
+  mutating func take(moved: [String: String], of series: String?, succeeded: Bool) {
+    movedWhole.insert(series ?? study.uid)
+    let listed = Set(instances)
+    for (uid, own) in moved where !listed.contains(uid) {
+      contents.series[series ?? own, default: StudyContents.Series()].instances.insert(uid)
+      lacked.insert(uid)
+    }
+    guard succeeded else { return }
+    for (uid, one) in contents.stored where series == nil || series == uid {
+      guard one.instances.allSatisfy({ moved[$0] != nil }) else { return }
+      if one.instances.count >= one.doubt?.least ?? 0 { contents.series[uid]?.doubt = nil }
+    }
+    if series == nil, contents.series.count >= contents.doubt?.least ?? 0,
+      contents.count >= study.statedInstances ?? 0
+    {
+      contents.doubt = nil
+    }
+  }
+
+  /// Draws the conclusions from new `states`.
+  ///
+  /// - Parameter trustsMemory: whether the conclusions of earlier comparisons count.
+  mutating func conclude(_ remote: RemotePACS, trustsMemory: Bool) {
+    for (uid, state) in states where state.intact && state.differences != 0 {
+      let values = ListedValues(rawValue: state.differences)
+      guard !settled.contains(values) else { continue }
+      let mark = Self.mark(values, of: study)
+      if arrived.contains(uid), !remote.forwarder.isSpooled(uid) {
+        settled.insert(values)
+        remote.remember { $0.settled.insert(mark) }
+      } else if trustsMemory, remote.memory.withLock({ $0.settled.contains(mark) }) {
+        settled.insert(values)
+      }
+    }
+    for uid in states.keys where isAbsent(uid) || outdatedValues(of: uid) != nil {
+      lacked.insert(uid)
+    }
+  }
+
+  func isAbsent(_ uid: String) -> Bool {
+    let state = states[uid] ?? InstanceState()
+    return !state.intact && !state.erased && !state.removed
+  }
+
+  /// Returns the values that a new copy of a stored instance may correct, or nil if there are none.
+  func outdatedValues(of uid: String) -> ListedValues? {
+    guard let state = states[uid], state.intact, state.differences != 0 else { return nil }
+    let values = ListedValues(rawValue: state.differences)
+    return settled.contains(values) ? nil : values
+  }
+
+  // MARK: The result
+
+  /// Returns why an instance is not in the archive as it is listed, or nil if it is.
+  func difference(of uid: String, _ remote: RemotePACS) -> (Difference.Cause, String)? {
+    if let bar { return bar.failure.map { (.erasureInDoubt, $0.message) } ?? (.erased, "") }
+    let state = states[uid] ?? InstanceState()
+    let values = ListedValues(rawValue: state.differences)
+    if !state.intact, state.erased || state.removed {
+      return (state.erased ? .erased : .removed, "")
+    }
+    if state.intact, outdatedValues(of: uid) == nil {
+      return values.isEmpty
+        ? nil : (values.isMisplaced ? .misplaced : .listedDifferently, "\(values)")
+    }
+    if remote.forwarder.isPending(uid) { return (.waiting, "") }
+    if remote.forwarder.isSpooled(uid) { return (.refused, "") }
+    if state.stored, !state.intact { return (.unreadable, "") }
+    if arrived.contains(uid) { return (.dropped, "") }
+    if let problem = problems[uid] { return (.notSent, problem) }
+    if let known = remote.memory.withLock({ $0.failures[uid.hashValue] }),
+      known.cause != .unreadable
+    {
+      return (known.cause, known.text)
+    }
+    return state.intact ? (.outdated, "\(values)") : (.notFetched, "")
+  }
+
+  func outcome(_ remote: RemotePACS, withUIDs: Bool) -> StudyOutcome {
+    var outcome = StudyOutcome(study)
+    let isKeptOut = bar != nil || removed.contains(study.uid)
+    for (uid, series) in contents.stored {
+      var differences: [Difference] = []
+      let before = outcome.readable
+      for instance in series.instances.sorted() {
+        if bar == nil, states[instance]?.intact == true { outcome.readable += 1 }
+        let found = difference(of: instance, remote)
+        if found?.0.isAccepted == false {
+          outcome.missing += 1
+        } else if lacked.contains(instance), states[instance]?.intact == true,
+          arrived.contains(instance), found == nil || !sampled.contains(values(of: instance))
+        {
+          outcome.missing += 1
+          outcome.fetched += 1
+        }
+        guard let (cause, detail) = found else { continue }
+        let at = differences.firstIndex { $0.cause == cause && $0.detail == detail }
+        if at == nil { differences.append(Difference(cause: cause, series: uid, detail: detail)) }
+        differences[at ?? differences.count - 1].instances.append(instance)
+        differences[at ?? differences.count - 1].count += 1
+      }
+      if let doubt = series.doubt, !isKeptOut, !removed.contains(uid) {
+        differences.append(Difference(cause: .notListed, series: uid, detail: doubt.text))
+      } else if outcome.readable - before == series.instances.count, outcome.readable > before {
+        outcome.readableSeries += 1
+      }
+      outcome.differences += differences
+      outcome.series += 1
+      outcome.objects += series.instances.count
+    }
+    if let doubt = contents.doubt, !isKeptOut {
+      outcome.differences.append(Difference(cause: .notListed, detail: doubt.text))
+    }
+    if let failure = bar?.failure, outcome.objects == 0 {
+      outcome.differences.append(Difference(cause: .erasureInDoubt, detail: failure.message))
+    }
+    outcome.ownAnswers = contents.count - outcome.objects
+    outcome.hasWrongCounts = hasWrongCounts
+    if withUIDs { outcome.instanceUIDs = instances }
+    return outcome
+  }
+
+  private func values(of uid: String) -> ListedValues {
+    ListedValues(rawValue: states[uid]?.differences ?? 0)
+  }
+}

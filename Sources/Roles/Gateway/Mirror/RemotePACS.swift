@@ -1,0 +1,84 @@
+import Base
+import Cases
+import DicomNetwork
+import Messages
+import RPC
+
+/// What all comparisons with one PACS share: the rate, and what earlier attempts have shown.
+///
+/// It keeps hashes and no UIDs, and only in memory.
+final class RemotePACS: Sendable {
+  /// Why an object that was asked for is not in the archive.
+  struct Failure {
+    let cause: Difference.Cause
+    let text: String
+    var count = 1
+    var time = Instant.now
+  }
+
+  /// The conclusions that spare a PACS useless moves.
+  struct Memory {
+    /// The failures by the hash of the instance's UID.
+    var failures: [Int: Failure] = [:]
+    /// The listings that the PACS's own files contradict, or whose moves have added nothing.
+    var settled: Set<Int> = []
+  }
+
+  let context: GatewayContext
+  let forwarder: Forwarder
+  let arrivals: Arrivals
+  let peer: PACSPeer
+  let memory = Locked(Memory())
+  /// The bytes that have arrived, and the time from which the rate allows more.
+  private let traffic = Locked((bytes: UInt64(0), freeAt: Instant.now))
+
+  private static let memorySize = 500_000
+
+  init(_ peer: PACSPeer, _ context: GatewayContext, _ forwarder: Forwarder, _ arrivals: Arrivals) {
+    self.peer = peer
+    self.context = context
+    self.forwarder = forwarder
+    self.arrivals = arrivals
+  }
+
+  var receivedBytes: UInt64 { traffic.withLock { $0.bytes } }
+
+  func count(receivedBytes bytes: UInt64) {
+    let rate = peer.mirror.bytesPerSecond
+    traffic.withLock {
+      $0.bytes += bytes
+      if let rate { $0.freeAt = max($0.freeAt, .now) + .seconds(Double(bytes) / Double(rate)) }
+    }
+  }
+
+  /// How long the next object must wait, or nil if it need not. Fetching leaves half of the spool
+  /// to new studies.
+  var pause: Duration? {
+    let ofRate = traffic.withLock { $0.freeAt } - Instant.now
+    if ofRate > .zero { return ofRate }
+    let isFull = context.spool.usedBytes > context.spool.quotaBytes / 2 && !forwarder.isIdle
+    return isFull ? .milliseconds(200) : nil
+  }
+
+  func remember(_ change: (inout Memory) -> Void) {
+    memory.withLock {
+      if $0.failures.count > Self.memorySize { $0.failures = [:] }
+      if $0.settled.count > Self.memorySize { $0.settled = [] }
+      change(&$0)
+    }
+  }
+
+  /// Converts an error of a request to this PACS. UNAVAILABLE and FAILED_PRECONDITION mean that
+  /// other requests would fail too.
+  func describe(_ error: any Error) -> any Error {
+    let cause = (error as? PACSLink.Unreachable)?.cause ?? error
+    let text = "\(peer.title) at \(peer.address): \(cause)"
+    return switch cause as? AssociationError {
+    case .status(.unknownDestination):
+      RPCError(.pacsFailed, "\(text); add the destination \(context.settings.title) there")
+    case .status, .unsupported: RPCError(.aborted, text, reason: .pacsFailed)
+    case .some: RPCError(.unavailable, text, reason: .pacsFailed)
+    case nil: cause
+    }
+  }
+}
