@@ -47,6 +47,7 @@ struct HealthRoutes {
       "slaves": .list(state.slaves.map(Self.json)), "backlogs": .object(backlogs),
       "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
       "pixel_limitation": .string(pixels.takesSynthetic ? "" : pixels.limitation),
+      "mirrors": .list(nodes.flatMap(Self.mirrors)),
       "loss_alarms_at": JSONValue(reply.daemons?.holding ?? []),
     ])
   }
@@ -71,6 +72,16 @@ struct HealthRoutes {
   private static func problem(of node: NodeProgress) -> String? {
     guard let problem = node.verdict?.problem, !problem.isEmpty else { return nil }
     return problem
+  }
+
+  private static func mirrors(of node: NodeProgress) -> [JSONObject] {
+    (node.verdict?.mirrors ?? []).map { mirror in
+      var object = mirror.json
+      object["gateway"] = .string(node.node)
+      // The last report of a silent gateway says nothing about the present.
+      if !node.reports { object["state"] = "unknown" }
+      return object
+    }
   }
 
   private static func json(_ slave: SlaveHealth) -> JSONObject {

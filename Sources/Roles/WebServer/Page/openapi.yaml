@@ -231,6 +231,7 @@ paths:
                   backlogs: {type: object, additionalProperties: {type: integer}, description: "The numbers of shadows and files that wait for each kind of background work."}
                   daemons: {type: [array, "null"], description: "Each has node, role, reports, problem, alarms and refused_files. Null if the KCE does not answer."}
                   pixel_limitation: {type: string, description: "Why only original CT, MR and PET slices leave without names, or empty."}
+                  mirrors: {<<: *objects, description: "Each mirrored PACS has gateway, and the keys of a line `mirror` of `sfmedir admin pacs status`. Its state is `unknown` if the gateway does not report."}
                   loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}
   /api/search:
     post:
