@@ -40,6 +40,7 @@ extension ImageUser {
     if kind == .erasure, cache.folder.isEnabled {
       try await watch.ask(master, CallOptions(timeout: .seconds(30)))
     }
+    try await meanings?.scan(snapshot.index)
     try await cache.purge(keepingCurrentIn: kind == .erasure ? snapshot.index : nil)
     openFrames.removeAll()
     guard snapshot.isComplete else {
