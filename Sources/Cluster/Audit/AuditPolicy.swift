@@ -37,6 +37,7 @@ enum AuditPolicy {
     ImageOwnerMethods.ownerStatus.name,
     ImageOwnerMethods.checkPixels.name,
     ImageUserMethods.siteHealth.name,
+    ImageUserMethods.getGrowth.name,
     ImageUserMethods.syncSettings.name,
     MasterCloudMethods.readRows.name,
     // The call that uses the whole id is recorded.
@@ -105,6 +106,7 @@ enum AuditPolicy {
     ImageOwnerMethods.listObjections.name: ("listed objections", .query),
     MasterCloudMethods.setCodes.name: ("re-coded", .updated),
     ImageOwnerMethods.withhold.name: ("changed consent", .updated),
+    ImageOwnerMethods.retention.name: ("managed retention", .security),
     MasterCloudMethods.readRows.name: ("read rows", .query),
     ImageUserMethods.syncSettings.name: ("changed settings", .security),
     MasterCloudMethods.streamChanges.name: ("indexed", .query),

@@ -55,6 +55,7 @@ extension PermissionTable {
       ImageOwnerMethods.move.name: [.uploader],
       ImageOwnerMethods.checkPixels.name: [.uploader, .reader, .researcher, .web],
       ImageOwnerMethods.withhold.name: [.uploader, .officer],
+      ImageOwnerMethods.retention.name: [.uploader, .officer, .auditor],
       ImageOwnerMethods.listEntries.name: [.uploader, .officer],
       ImageOwnerMethods.completeID.name: [.uploader],
       ImageOwnerMethods.supportTraining.name: [.participant],
@@ -73,6 +74,7 @@ extension PermissionTable {
       ImageUserMethods.listSeries.name: [.reader, .researcher, .uploader, .web],
       ImageUserMethods.completeID.name: [.reader, .researcher, .uploader, .web],
       ImageUserMethods.siteHealth.name: [.reader, .uploader, .web],
+      ImageUserMethods.getGrowth.name: [.reader, .uploader, .admin, .operator, .web],
       ImageUserMethods.userStatus.name: [.reader, .admin, .operator],
 
       PacsGatewayMethods.gatewayStatus.name: [.uploader, .admin, .operator],

@@ -27,7 +27,7 @@ extension ErasureOrder {
   }
 
   /// Whether the order has fields that the programs of level 1 would drop.
-  public var needsLevelTwo: Bool { !patients.isEmpty || lifts != 0 }
+  public var needsLevelTwo: Bool { !patients.isEmpty || lifts != 0 || !dueDigest.isEmpty }
 
   /// Whether the order lifts all of an earlier one.
   public var liftsWhole: Bool { lifts != 0 && admittedStudies.isEmpty }

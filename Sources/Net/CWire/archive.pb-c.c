@@ -2120,19 +2120,21 @@ const ProtobufCEnumDescriptor sfmedir__v1__row_kind__descriptor =
   sfmedir__v1__row_kind__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue sfmedir__v1__row_effect__enum_values_by_number[4] =
+static const ProtobufCEnumValue sfmedir__v1__row_effect__enum_values_by_number[5] =
 {
   { "ROW_EFFECT_UNSPECIFIED", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED", 0 },
   { "ROW_EFFECT_ATTACHED", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_ATTACHED", 1 },
   { "ROW_EFFECT_TOMBSTONE", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_TOMBSTONE", 2 },
   { "ROW_EFFECT_REFERENCED", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_REFERENCED", 15 },
+  { "ROW_EFFECT_HOLD", "SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_HOLD", 60 },
 };
 static const ProtobufCIntRange sfmedir__v1__row_effect__value_ranges[] = {
-{0, 0},{15, 3},{0, 4}
+{0, 0},{15, 3},{60, 4},{0, 5}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__row_effect__enum_values_by_name[4] =
+static const ProtobufCEnumValueIndex sfmedir__v1__row_effect__enum_values_by_name[5] =
 {
   { "ROW_EFFECT_ATTACHED", 1 },
+  { "ROW_EFFECT_HOLD", 4 },
   { "ROW_EFFECT_REFERENCED", 3 },
   { "ROW_EFFECT_TOMBSTONE", 2 },
   { "ROW_EFFECT_UNSPECIFIED", 0 },
@@ -2144,15 +2146,15 @@ const ProtobufCEnumDescriptor sfmedir__v1__row_effect__descriptor =
   "RowEffect",
   "Sfmedir__V1__RowEffect",
   "sfmedir.v1",
-  4,
+  5,
   sfmedir__v1__row_effect__enum_values_by_number,
-  4,
+  5,
   sfmedir__v1__row_effect__enum_values_by_name,
-  2,
+  3,
   sfmedir__v1__row_effect__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[14] =
+static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[15] =
 {
   { "ROW_ACTION_UNSPECIFIED", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED", 0 },
   { "ROW_ACTION_STORE", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_STORE", 1 },
@@ -2168,11 +2170,12 @@ static const ProtobufCEnumValue sfmedir__v1__row_action__enum_values_by_number[1
   { "ROW_ACTION_DERIVE", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_DERIVE", 11 },
   { "ROW_ACTION_IDENTIFY", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_IDENTIFY", 12 },
   { "ROW_ACTION_REVIEW", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_REVIEW", 20 },
+  { "ROW_ACTION_RETAIN", "SFMEDIR__V1__ROW_ACTION__ROW_ACTION_RETAIN", 60 },
 };
 static const ProtobufCIntRange sfmedir__v1__row_action__value_ranges[] = {
-{0, 0},{20, 13},{0, 14}
+{0, 0},{20, 13},{60, 14},{0, 15}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__row_action__enum_values_by_name[14] =
+static const ProtobufCEnumValueIndex sfmedir__v1__row_action__enum_values_by_name[15] =
 {
   { "ROW_ACTION_DERIVE", 11 },
   { "ROW_ACTION_EDIT", 10 },
@@ -2182,6 +2185,7 @@ static const ProtobufCEnumValueIndex sfmedir__v1__row_action__enum_values_by_nam
   { "ROW_ACTION_RELEASE", 7 },
   { "ROW_ACTION_REMOVE", 3 },
   { "ROW_ACTION_RESTORE", 4 },
+  { "ROW_ACTION_RETAIN", 14 },
   { "ROW_ACTION_REVIEW", 13 },
   { "ROW_ACTION_REWRAP", 9 },
   { "ROW_ACTION_STORE", 1 },
@@ -2196,11 +2200,11 @@ const ProtobufCEnumDescriptor sfmedir__v1__row_action__descriptor =
   "RowAction",
   "Sfmedir__V1__RowAction",
   "sfmedir.v1",
-  14,
+  15,
   sfmedir__v1__row_action__enum_values_by_number,
-  14,
+  15,
   sfmedir__v1__row_action__enum_values_by_name,
-  2,
+  3,
   sfmedir__v1__row_action__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

@@ -864,7 +864,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_authority__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[22] =
+static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[23] =
 {
   {
     "cluster",
@@ -1130,6 +1130,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "held_sites",
+    60,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__KeyStoreState, n_held_sites),
+    offsetof(Sfmedir__V1__KeyStoreState, held_sites),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   8,   /* field[8] = alarms */
@@ -1141,6 +1153,7 @@ static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   10,   /* field[10] = erasures */
   21,   /* field[21] = format */
   4,   /* field[4] = grants */
+  22,   /* field[22] = held_sites */
   19,   /* field[19] = holding */
   14,   /* field[14] = is_standby */
   3,   /* field[3] = keys */
@@ -1155,10 +1168,11 @@ static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   1,   /* field[1] = root_serial */
   9,   /* field[9] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 22 }
+  { 60, 22 },
+  { 0, 23 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
 {
@@ -1168,10 +1182,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
   "Sfmedir__V1__KeyStoreState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__KeyStoreState),
-  22,
+  23,
   sfmedir__v1__key_store_state__field_descriptors,
   sfmedir__v1__key_store_state__field_indices_by_name,
-  1,  sfmedir__v1__key_store_state__number_ranges,
+  2,  sfmedir__v1__key_store_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__key_store_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -428,7 +428,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__has_files_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__has_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descriptors[12] =
 {
   {
     "names",
@@ -538,8 +538,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "held_names",
+    60,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__LookupRequest, n_held_names),
+    offsetof(Sfmedir__V1__LookupRequest, held_names),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erasure",
+    61,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupRequest, erasure),
+    &sfmedir__v1__erasure_order__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_clock",
+    62,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupRequest, with_clock),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__lookup_request__field_indices_by_name[] = {
+  10,   /* field[10] = erasure */
+  9,   /* field[9] = held_names */
   0,   /* field[0] = names */
   1,   /* field[1] = samples */
   5,   /* field[5] = study_id */
@@ -547,15 +585,17 @@ static const unsigned sfmedir__v1__lookup_request__field_indices_by_name[] = {
   8,   /* field[8] = tombstone_names */
   6,   /* field[6] = typed_names */
   2,   /* field[2] = with_all_files */
+  11,   /* field[11] = with_clock */
   3,   /* field[3] = with_descriptions */
   4,   /* field[4] = with_pictures */
 };
-static const ProtobufCIntRange sfmedir__v1__lookup_request__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__lookup_request__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 12, 7 },
   { 15, 8 },
-  { 0, 9 }
+  { 60, 9 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor =
 {
@@ -565,10 +605,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor =
   "Sfmedir__V1__LookupRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LookupRequest),
-  9,
+  12,
   sfmedir__v1__lookup_request__field_descriptors,
   sfmedir__v1__lookup_request__field_indices_by_name,
-  3,  sfmedir__v1__lookup_request__number_ranges,
+  4,  sfmedir__v1__lookup_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__lookup_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -739,7 +779,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__name_survey__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__name_survey__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descriptors[9] =
 {
   {
     "matches",
@@ -825,22 +865,49 @@ static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "holds",
+    60,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LookupReply, n_holds),
+    offsetof(Sfmedir__V1__LookupReply, holds),
+    &sfmedir__v1__name_holds__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "clock",
+    61,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupReply, clock),
+    &sfmedir__v1__leader_clock__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__lookup_reply__field_indices_by_name[] = {
+  8,   /* field[8] = clock */
   2,   /* field[2] = consents */
   6,   /* field[6] = erased_names */
+  7,   /* field[7] = holds */
   4,   /* field[4] = level */
   0,   /* field[0] = matches */
   1,   /* field[1] = records */
   5,   /* field[5] = surveys */
   3,   /* field[3] = typed_rows */
 };
-static const ProtobufCIntRange sfmedir__v1__lookup_reply__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__lookup_reply__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 12, 5 },
   { 15, 6 },
-  { 0, 7 }
+  { 60, 7 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor =
 {
@@ -850,10 +917,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor =
   "Sfmedir__V1__LookupReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LookupReply),
-  7,
+  9,
   sfmedir__v1__lookup_reply__field_descriptors,
   sfmedir__v1__lookup_reply__field_indices_by_name,
-  3,  sfmedir__v1__lookup_reply__number_ranges,
+  4,  sfmedir__v1__lookup_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__lookup_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

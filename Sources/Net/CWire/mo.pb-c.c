@@ -229,6 +229,30 @@ void   sfmedir__v1__change_patients_request__init
   static const Sfmedir__V1__ChangePatientsRequest init_value = SFMEDIR__V1__CHANGE_PATIENTS_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__hold_request__init
+                     (Sfmedir__V1__HoldRequest         *message)
+{
+  static const Sfmedir__V1__HoldRequest init_value = SFMEDIR__V1__HOLD_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__due_question__init
+                     (Sfmedir__V1__DueQuestion         *message)
+{
+  static const Sfmedir__V1__DueQuestion init_value = SFMEDIR__V1__DUE_QUESTION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__retention_request__init
+                     (Sfmedir__V1__RetentionRequest         *message)
+{
+  static const Sfmedir__V1__RetentionRequest init_value = SFMEDIR__V1__RETENTION_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__retention_reply__init
+                     (Sfmedir__V1__RetentionReply         *message)
+{
+  static const Sfmedir__V1__RetentionReply init_value = SFMEDIR__V1__RETENTION_REPLY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__change_selection__init
                      (Sfmedir__V1__ChangeSelection         *message)
 {
@@ -3859,6 +3883,379 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__change_patients_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__hold_request__field_descriptors[2] =
+{
+  {
+    "targets",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__HoldRequest, n_targets),
+    offsetof(Sfmedir__V1__HoldRequest, targets),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reason",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HoldRequest, reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__hold_request__field_indices_by_name[] = {
+  1,   /* field[1] = reason */
+  0,   /* field[0] = targets */
+};
+static const ProtobufCIntRange sfmedir__v1__hold_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__hold_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.HoldRequest",
+  "HoldRequest",
+  "Sfmedir__V1__HoldRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__HoldRequest),
+  2,
+  sfmedir__v1__hold_request__field_descriptors,
+  sfmedir__v1__hold_request__field_indices_by_name,
+  1,  sfmedir__v1__hold_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__hold_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__due_question__field_descriptors[2] =
+{
+  {
+    "all",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DueQuestion, all),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__DueQuestion, n_study_ids),
+    offsetof(Sfmedir__V1__DueQuestion, study_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__due_question__field_indices_by_name[] = {
+  0,   /* field[0] = all */
+  1,   /* field[1] = study_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__due_question__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__due_question__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DueQuestion",
+  "DueQuestion",
+  "Sfmedir__V1__DueQuestion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DueQuestion),
+  2,
+  sfmedir__v1__due_question__field_descriptors,
+  sfmedir__v1__due_question__field_indices_by_name,
+  1,  sfmedir__v1__due_question__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__due_question__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__retention_request__field_descriptors[10] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RetentionRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "list_rules",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, list_rules),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "list_holds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, list_holds),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "set_rule",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, set_rule),
+    &sfmedir__v1__retention_rule__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "remove_rule",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, remove_rule),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "hold",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, hold),
+    &sfmedir__v1__hold_request__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "release",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, release),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "due",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, due),
+    &sfmedir__v1__due_question__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erasure",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, erasure),
+    &sfmedir__v1__erasure_order__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "confirmed_day",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, confirmed_day),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__retention_request__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  9,   /* field[9] = confirmed_day */
+  7,   /* field[7] = due */
+  8,   /* field[8] = erasure */
+  5,   /* field[5] = hold */
+  2,   /* field[2] = list_holds */
+  1,   /* field[1] = list_rules */
+  6,   /* field[6] = release */
+  4,   /* field[4] = remove_rule */
+  3,   /* field[3] = set_rule */
+};
+static const ProtobufCIntRange sfmedir__v1__retention_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 10 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__retention_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RetentionRequest",
+  "RetentionRequest",
+  "Sfmedir__V1__RetentionRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RetentionRequest),
+  10,
+  sfmedir__v1__retention_request__field_descriptors,
+  sfmedir__v1__retention_request__field_indices_by_name,
+  1,  sfmedir__v1__retention_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__retention_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__retention_reply__field_descriptors[7] =
+{
+  {
+    "rules",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_rules),
+    offsetof(Sfmedir__V1__RetentionReply, rules),
+    &sfmedir__v1__retention_rule__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "holds",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_holds),
+    offsetof(Sfmedir__V1__RetentionReply, holds),
+    &sfmedir__v1__legal_hold__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "outcomes",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_outcomes),
+    offsetof(Sfmedir__V1__RetentionReply, outcomes),
+    &sfmedir__v1__target_outcome__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_studies),
+    offsetof(Sfmedir__V1__RetentionReply, studies),
+    &sfmedir__v1__study_retention__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counts",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_counts),
+    offsetof(Sfmedir__V1__RetentionReply, counts),
+    &sfmedir__v1__retention_count__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "today",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RetentionReply, today),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "clock_today",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RetentionReply, clock_today),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__retention_reply__field_indices_by_name[] = {
+  6,   /* field[6] = clock_today */
+  4,   /* field[4] = counts */
+  1,   /* field[1] = holds */
+  2,   /* field[2] = outcomes */
+  0,   /* field[0] = rules */
+  3,   /* field[3] = studies */
+  5,   /* field[5] = today */
+};
+static const ProtobufCIntRange sfmedir__v1__retention_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__retention_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RetentionReply",
+  "RetentionReply",
+  "Sfmedir__V1__RetentionReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RetentionReply),
+  7,
+  sfmedir__v1__retention_reply__field_descriptors,
+  sfmedir__v1__retention_reply__field_indices_by_name,
+  1,  sfmedir__v1__retention_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__retention_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__change_selection__field_descriptors[5] =
 {
   {
@@ -5998,7 +6395,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__patient_act__descriptor =
   sfmedir__v1__patient_act__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[18] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[19] =
 {
   { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
   { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
@@ -6011,6 +6408,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "GetPatients", &sfmedir__v1__get_patients_request__descriptor, &sfmedir__v1__patient_report__descriptor },
   { "ChangePatients", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "Review", &sfmedir__v1__review_request__descriptor, &sfmedir__v1__review_reply__descriptor },
+  { "Retention", &sfmedir__v1__retention_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
   { "SetLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "Undo", &sfmedir__v1__undo_request__descriptor, &sfmedir__v1__history_reply__descriptor },
@@ -6024,19 +6422,20 @@ const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   1,        /* CheckFiles */
   2,        /* CheckInstances */
   5,        /* CheckPixels */
-  15,        /* CompleteID */
+  16,        /* CompleteID */
   8,        /* GetPatients */
-  12,        /* History */
-  14,        /* ListEntries */
+  13,        /* History */
+  15,        /* ListEntries */
   7,        /* ListObjections */
   4,        /* Move */
-  17,        /* OwnerStatus */
+  18,        /* OwnerStatus */
   3,        /* Remove */
+  11,        /* Retention */
   10,        /* Review */
-  11,        /* SetLabels */
+  12,        /* SetLabels */
   0,        /* Store */
-  16,        /* SupportTraining */
-  13,        /* Undo */
+  17,        /* SupportTraining */
+  14,        /* Undo */
   6         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
@@ -6046,7 +6445,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  18,
+  19,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

@@ -3859,8 +3859,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[14] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[15] =
 {
+  { "GetGrowth", &sfmedir__v1__empty__descriptor, &sfmedir__v1__growth_reply__descriptor },
   { "SyncSettings", &sfmedir__v1__site_settings__descriptor, &sfmedir__v1__site_settings__descriptor },
   { "KeepQuery", &sfmedir__v1__keep_query_header__descriptor, &sfmedir__v1__kept_query__descriptor },
   { "GetFrame", &sfmedir__v1__get_frame_request__descriptor, &sfmedir__v1__frame_reply__descriptor },
@@ -3877,20 +3878,21 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
-  4,        /* ChangeList */
-  11,        /* CompleteID */
-  7,        /* GetFile */
-  2,        /* GetFrame */
-  8,        /* GetHeaders */
-  3,        /* GetLists */
-  9,        /* GetPixels */
-  1,        /* KeepQuery */
-  10,        /* ListSeries */
-  6,        /* QueryImages */
-  5,        /* Similar */
-  12,        /* SiteHealth */
-  0,        /* SyncSettings */
-  13         /* UserStatus */
+  5,        /* ChangeList */
+  12,        /* CompleteID */
+  8,        /* GetFile */
+  3,        /* GetFrame */
+  0,        /* GetGrowth */
+  9,        /* GetHeaders */
+  4,        /* GetLists */
+  10,        /* GetPixels */
+  2,        /* KeepQuery */
+  11,        /* ListSeries */
+  7,        /* QueryImages */
+  6,        /* Similar */
+  13,        /* SiteHealth */
+  1,        /* SyncSettings */
+  14         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -3899,7 +3901,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  14,
+  15,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };

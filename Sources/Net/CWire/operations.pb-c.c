@@ -109,7 +109,7 @@ void   sfmedir__v1__list_sites_reply__init
   static const Sfmedir__V1__ListSitesReply init_value = SFMEDIR__V1__LIST_SITES_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[31] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[33] =
 {
   {
     "node",
@@ -483,6 +483,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "growth_bytes_per_day",
+    60,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveHealth, growth_bytes_per_day),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "full_at_milliseconds",
+    61,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveHealth, full_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   1,   /* field[1] = address */
@@ -494,8 +518,10 @@ static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   27,   /* field[27] = deleted_shadows */
   24,   /* field[24] = distrusted */
   6,   /* field[6] = free_bytes */
+  32,   /* field[32] = full_at_milliseconds */
   23,   /* field[23] = garbage_shadows */
   22,   /* field[22] = given_up */
+  31,   /* field[31] = growth_bytes_per_day */
   12,   /* field[12] = host */
   25,   /* field[25] = last_audit_milliseconds */
   16,   /* field[16] = last_full_scrub_milliseconds */
@@ -517,10 +543,11 @@ static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   30,   /* field[30] = wrong_store */
   14,   /* field[14] = zone */
 };
-static const ProtobufCIntRange sfmedir__v1__slave_health__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__slave_health__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 31 }
+  { 60, 31 },
+  { 0, 33 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
 {
@@ -530,10 +557,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
   "Sfmedir__V1__SlaveHealth",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveHealth),
-  31,
+  33,
   sfmedir__v1__slave_health__field_descriptors,
   sfmedir__v1__slave_health__field_indices_by_name,
-  1,  sfmedir__v1__slave_health__number_ranges,
+  2,  sfmedir__v1__slave_health__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__slave_health__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

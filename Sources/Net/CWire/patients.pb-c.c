@@ -295,7 +295,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_record__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_record__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descriptors[9] =
 {
   {
     "study_id",
@@ -393,22 +393,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "hold_ids",
+    60,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__PatientStudy, n_hold_ids),
+    offsetof(Sfmedir__V1__PatientStudy, hold_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__patient_study__field_indices_by_name[] = {
   3,   /* field[3] = accession */
   5,   /* field[5] = counts */
   1,   /* field[1] = date */
   2,   /* field[2] = description */
+  8,   /* field[8] = hold_ids */
   4,   /* field[4] = modalities */
   7,   /* field[7] = named_ids */
   6,   /* field[6] = stated */
   0,   /* field[0] = study_id */
 };
-static const ProtobufCIntRange sfmedir__v1__patient_study__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__patient_study__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 12, 7 },
-  { 0, 8 }
+  { 60, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__patient_study__descriptor =
 {
@@ -418,14 +432,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_study__descriptor =
   "Sfmedir__V1__PatientStudy",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PatientStudy),
-  8,
+  9,
   sfmedir__v1__patient_study__field_descriptors,
   sfmedir__v1__patient_study__field_indices_by_name,
-  2,  sfmedir__v1__patient_study__number_ranges,
+  3,  sfmedir__v1__patient_study__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__patient_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__patient_report__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_report__field_descriptors[5] =
 {
   {
     "patient_id",
@@ -475,17 +489,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__patient_report__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "holds",
+    60,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PatientReport, n_holds),
+    offsetof(Sfmedir__V1__PatientReport, holds),
+    &sfmedir__v1__legal_hold__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__patient_report__field_indices_by_name[] = {
+  4,   /* field[4] = holds */
   0,   /* field[0] = patient_id */
   1,   /* field[1] = record */
   2,   /* field[2] = studies */
   3,   /* field[3] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__patient_report__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__patient_report__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 60, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__patient_report__descriptor =
 {
@@ -495,10 +523,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_report__descriptor =
   "Sfmedir__V1__PatientReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PatientReport),
-  4,
+  5,
   sfmedir__v1__patient_report__field_descriptors,
   sfmedir__v1__patient_report__field_indices_by_name,
-  1,  sfmedir__v1__patient_report__number_ranges,
+  2,  sfmedir__v1__patient_report__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__patient_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

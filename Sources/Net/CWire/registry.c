@@ -13,6 +13,7 @@
 #include "kce.pb-c.h"
 #include "scs.pb-c.h"
 #include "operations.pb-c.h"
+#include "retention.pb-c.h"
 #include "mcs.pb-c.h"
 #include "patients.pb-c.h"
 #include "review.pb-c.h"
@@ -173,6 +174,15 @@ static const sfm_registered_message messages[] = {
   {"operations", &sfmedir__v1__set_quota_request__descriptor},
   {"operations", &sfmedir__v1__site_usage__descriptor},
   {"operations", &sfmedir__v1__list_sites_reply__descriptor},
+  {"retention", &sfmedir__v1__legal_hold__descriptor},
+  {"retention", &sfmedir__v1__retention_rule__descriptor},
+  {"retention", &sfmedir__v1__date_anchor__descriptor},
+  {"retention", &sfmedir__v1__leader_clock__descriptor},
+  {"retention", &sfmedir__v1__name_holds__descriptor},
+  {"retention", &sfmedir__v1__study_retention__descriptor},
+  {"retention", &sfmedir__v1__retention_count__descriptor},
+  {"retention", &sfmedir__v1__month_growth__descriptor},
+  {"retention", &sfmedir__v1__growth_reply__descriptor},
   {"mcs", &sfmedir__v1__put_object_header__descriptor},
   {"mcs", &sfmedir__v1__put_object_reply__descriptor},
   {"mcs", &sfmedir__v1__has_files_request__descriptor},
@@ -273,6 +283,10 @@ static const sfm_registered_message messages[] = {
   {"mo", &sfmedir__v1__objections__descriptor},
   {"mo", &sfmedir__v1__get_patients_request__descriptor},
   {"mo", &sfmedir__v1__change_patients_request__descriptor},
+  {"mo", &sfmedir__v1__hold_request__descriptor},
+  {"mo", &sfmedir__v1__due_question__descriptor},
+  {"mo", &sfmedir__v1__retention_request__descriptor},
+  {"mo", &sfmedir__v1__retention_reply__descriptor},
   {"mo", &sfmedir__v1__change_selection__descriptor},
   {"mo", &sfmedir__v1__history_entry__descriptor},
   {"mo", &sfmedir__v1__history_reply__descriptor},
@@ -422,6 +436,7 @@ static const struct { const char *message, *name; size_t case_offset; } oneofs[]
   {"Sfmedir__V1__ReviewRequest", "question", offsetof(Sfmedir__V1__ReviewRequest, question_case)},
   {"Sfmedir__V1__SubjectTarget", "name", offsetof(Sfmedir__V1__SubjectTarget, name_case)},
   {"Sfmedir__V1__GetPatientsRequest", "selection", offsetof(Sfmedir__V1__GetPatientsRequest, selection_case)},
+  {"Sfmedir__V1__RetentionRequest", "act", offsetof(Sfmedir__V1__RetentionRequest, act_case)},
   {"Sfmedir__V1__TrainingQuestion", "subject", offsetof(Sfmedir__V1__TrainingQuestion, subject_case)},
   {"Sfmedir__V1__ListedItem", "item", offsetof(Sfmedir__V1__ListedItem, item_case)},
   {"Sfmedir__V1__QueryImagesHeader", "stored", offsetof(Sfmedir__V1__QueryImagesHeader, stored_case)},
@@ -520,6 +535,7 @@ static const sfm_registered_method methods[] = {
   {"mo", &sfmedir__v1__image_owner__descriptor, "GetPatients", 0, 1, 1},
   {"mo", &sfmedir__v1__image_owner__descriptor, "ChangePatients", 0, 0, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "Review", 0, 1, 2},
+  {"mo", &sfmedir__v1__image_owner__descriptor, "Retention", 0, 1, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "SetLabels", 0, 0, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "History", 0, 1, 1},
   {"mo", &sfmedir__v1__image_owner__descriptor, "Undo", 0, 1, 2},
@@ -527,6 +543,7 @@ static const sfm_registered_method methods[] = {
   {"mo", &sfmedir__v1__image_owner__descriptor, "CompleteID", 0, 0, 1},
   {"mo", &sfmedir__v1__image_owner__descriptor, "SupportTraining", 1, 1, 1},
   {"mo", &sfmedir__v1__image_owner__descriptor, "OwnerStatus", 0, 0, 1},
+  {"mu", &sfmedir__v1__image_user__descriptor, "GetGrowth", 0, 0, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "SyncSettings", 0, 1, 2},
   {"mu", &sfmedir__v1__image_user__descriptor, "KeepQuery", 1, 0, 2},
   {"mu", &sfmedir__v1__image_user__descriptor, "GetFrame", 0, 1, 1},

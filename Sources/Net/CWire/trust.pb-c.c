@@ -1878,7 +1878,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erased_patient__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__erased_patient__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[12] =
 {
   {
     "number",
@@ -2012,9 +2012,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "due_digest",
+    60,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOrder, due_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
   10,   /* field[10] = admitted_studies */
+  11,   /* field[11] = due_digest */
   9,   /* field[9] = lifts */
   0,   /* field[0] = number */
   5,   /* field[5] = ordered_at_milliseconds */
@@ -2026,10 +2039,11 @@ static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
   4,   /* field[4] = unknown_shadows */
   3,   /* field[3] = whole_site */
 };
-static const ProtobufCIntRange sfmedir__v1__erasure_order__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__erasure_order__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 60, 11 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
 {
@@ -2039,10 +2053,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
   "Sfmedir__V1__ErasureOrder",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOrder),
-  11,
+  12,
   sfmedir__v1__erasure_order__field_descriptors,
   sfmedir__v1__erasure_order__field_indices_by_name,
-  1,  sfmedir__v1__erasure_order__number_ranges,
+  2,  sfmedir__v1__erasure_order__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__erasure_order__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2549,7 +2563,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_erasures_request__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__list_erasures_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descriptors[8] =
 {
   {
     "voters",
@@ -2635,22 +2649,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "held_sites",
+    60,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__LeaderReport, n_held_sites),
+    offsetof(Sfmedir__V1__LeaderReport, held_sites),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__leader_report__field_indices_by_name[] = {
   2,   /* field[2] = applied_index */
   5,   /* field[5] = completed_orders */
   4,   /* field[4] = erasure */
+  7,   /* field[7] = held_sites */
   6,   /* field[6] = level */
   1,   /* field[1] = slaves */
   3,   /* field[3] = usage */
   0,   /* field[0] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__leader_report__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__leader_report__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 3, 1 },
   { 10, 6 },
-  { 0, 7 }
+  { 60, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
 {
@@ -2660,10 +2688,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
   "Sfmedir__V1__LeaderReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LeaderReport),
-  7,
+  8,
   sfmedir__v1__leader_report__field_descriptors,
   sfmedir__v1__leader_report__field_indices_by_name,
-  3,  sfmedir__v1__leader_report__number_ranges,
+  4,  sfmedir__v1__leader_report__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__leader_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

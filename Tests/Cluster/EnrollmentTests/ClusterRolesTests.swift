@@ -46,6 +46,7 @@ import Testing
     mu: SearchCodes StreamChanges FetchRegions ReportResults SampleObjects
     web reader researcher: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels
     web reader uploader: SiteHealth
+    web reader uploader admin operator: GetGrowth
     web: SyncSettings
     web reader researcher uploader: ImageUser/CompleteID ListSeries GetLists ChangeList
     reader researcher uploader: MakeLink
@@ -53,6 +54,7 @@ import Testing
     officer auditor: WebStatus
     web uploader: CheckFiles SetLabels Remove History Undo ChangePatients Review
     web uploader officer: GetPatients
+    uploader officer auditor: Retention
     web reader researcher uploader: CheckPixels
     gateway web uploader: Store
     reader admin operator: UserStatus

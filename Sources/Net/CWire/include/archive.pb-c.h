@@ -125,7 +125,12 @@ typedef enum _Sfmedir__V1__RowEffect {
   /*
    * The row has no parent, and is dropped when no kept row has its token among its `references`.
    */
-  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_REFERENCED = 15
+  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_REFERENCED = 15,
+  /*
+   * No file that the row's tokens cover is removed or erased, or expires. The row outlasts its
+   * parent, and a restore to an earlier time keeps it, even if it has no tokens.
+   */
+  SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_HOLD = 60
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROW_EFFECT)
 } Sfmedir__V1__RowEffect;
 /*
@@ -166,7 +171,11 @@ typedef enum _Sfmedir__V1__RowAction {
   /*
    * A person has decided about pictures or a diagnosis.
    */
-  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_REVIEW = 20
+  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_REVIEW = 20,
+  /*
+   * An officer has changed a legal hold or a rule of retention.
+   */
+  SFMEDIR__V1__ROW_ACTION__ROW_ACTION_RETAIN = 60
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROW_ACTION)
 } Sfmedir__V1__RowAction;
 

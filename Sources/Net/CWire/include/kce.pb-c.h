@@ -410,10 +410,15 @@ struct  Sfmedir__V1__KeyStoreState
    * The number of the archive's format (docs/formats/README.md#later-formats). Format 1 omits it.
    */
   uint32_t format;
+  /*
+   * The sites that have a legal hold according to the leader, and so must keep their keys.
+   */
+  size_t n_held_sites;
+  char **held_sites;
 };
 #define SFMEDIR__V1__KEY_STORE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0, 0, 0,NULL, 0,NULL, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0, 0, 0,NULL, 0,NULL, 0, 0, 0,NULL }
 
 
 /* Sfmedir__V1__JoinRequest methods */

@@ -13,6 +13,8 @@ PROTOBUF_C__BEGIN_DECLS
 #include "audit.pb-c.h"
 #include "common.pb-c.h"
 #include "operations.pb-c.h"
+#include "retention.pb-c.h"
+#include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__PutObjectHeader Sfmedir__V1__PutObjectHeader;
 typedef struct Sfmedir__V1__PutObjectReply Sfmedir__V1__PutObjectReply;
@@ -189,10 +191,20 @@ struct  Sfmedir__V1__LookupRequest
    */
   size_t n_tombstone_names;
   ProtobufCBinaryData *tombstone_names;
+  /*
+   * Names as in `names`, whose holds are wanted; at most 4000.
+   */
+  size_t n_held_names;
+  ProtobufCBinaryData *held_names;
+  /*
+   * An order that is not signed yet. The holds against it are wanted.
+   */
+  Sfmedir__V1__ErasureOrder *erasure;
+  protobuf_c_boolean with_clock;
 };
 #define SFMEDIR__V1__LOOKUP_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lookup_request__descriptor) \
-    , 0,NULL, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0,NULL, 0,NULL }
+    , 0,NULL, 0, 0, 0, 0, {0,NULL}, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0 }
 
 
 /*
@@ -290,10 +302,19 @@ struct  Sfmedir__V1__LookupReply
    */
   size_t n_erased_names;
   Sfmedir__V1__ErasedName **erased_names;
+  /*
+   * Only for names that have holds. `typed_rows` has their rows.
+   */
+  size_t n_holds;
+  Sfmedir__V1__NameHolds **holds;
+  /*
+   * In the last message, for `with_clock`.
+   */
+  Sfmedir__V1__LeaderClock *clock;
 };
 #define SFMEDIR__V1__LOOKUP_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lookup_reply__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL, NULL }
 
 
 /*

@@ -13,6 +13,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 #include "gate.pb-c.h"
 #include "patients.pb-c.h"
+#include "retention.pb-c.h"
 #include "review.pb-c.h"
 #include "trust.pb-c.h"
 #include "versions.pb-c.h"
@@ -54,6 +55,10 @@ typedef struct Sfmedir__V1__WithholdRequest Sfmedir__V1__WithholdRequest;
 typedef struct Sfmedir__V1__Objections Sfmedir__V1__Objections;
 typedef struct Sfmedir__V1__GetPatientsRequest Sfmedir__V1__GetPatientsRequest;
 typedef struct Sfmedir__V1__ChangePatientsRequest Sfmedir__V1__ChangePatientsRequest;
+typedef struct Sfmedir__V1__HoldRequest Sfmedir__V1__HoldRequest;
+typedef struct Sfmedir__V1__DueQuestion Sfmedir__V1__DueQuestion;
+typedef struct Sfmedir__V1__RetentionRequest Sfmedir__V1__RetentionRequest;
+typedef struct Sfmedir__V1__RetentionReply Sfmedir__V1__RetentionReply;
 typedef struct Sfmedir__V1__ChangeSelection Sfmedir__V1__ChangeSelection;
 typedef struct Sfmedir__V1__HistoryEntry Sfmedir__V1__HistoryEntry;
 typedef struct Sfmedir__V1__HistoryReply Sfmedir__V1__HistoryReply;
@@ -1259,6 +1264,127 @@ struct  Sfmedir__V1__ChangePatientsRequest
 
 
 /*
+ * A request to place one legal hold for each target.
+ */
+struct  Sfmedir__V1__HoldRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000 targets. A series or a file stands for its study. A Patient ID needs no files.
+   */
+  size_t n_targets;
+  Sfmedir__V1__SubjectTarget **targets;
+  char *reason;
+};
+#define SFMEDIR__V1__HOLD_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__hold_request__descriptor) \
+    , 0,NULL, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A request to apply the rules of retention. By default the answer has the 1000 studies that have
+ * been due for longest.
+ */
+struct  Sfmedir__V1__DueQuestion
+{
+  ProtobufCMessage base;
+  /*
+   * Whether the answer has all studies instead.
+   */
+  protobuf_c_boolean all;
+  /*
+   * At most 1000 studies that the answer has instead.
+   */
+  size_t n_study_ids;
+  ProtobufCBinaryData *study_ids;
+};
+#define SFMEDIR__V1__DUE_QUESTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__due_question__descriptor) \
+    , 0, 0,NULL }
+
+
+typedef enum {
+  SFMEDIR__V1__RETENTION_REQUEST__ACT__NOT_SET = 0,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_LIST_RULES = 2,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_LIST_HOLDS = 3,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_SET_RULE = 4,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_REMOVE_RULE = 5,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_HOLD = 6,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_RELEASE = 7,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_DUE = 8,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_ERASURE = 9,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_CONFIRMED_DAY = 10
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__RETENTION_REQUEST__ACT__CASE)
+} Sfmedir__V1__RetentionRequest__ActCase;
+
+/*
+ * A question or a change about rules and holds (docs/design/retention.md).
+ */
+struct  Sfmedir__V1__RetentionRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The id for the history, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  Sfmedir__V1__RetentionRequest__ActCase act_case;
+  union {
+    Sfmedir__V1__DueQuestion *due;
+    Sfmedir__V1__Empty *list_holds;
+    Sfmedir__V1__Empty *list_rules;
+    Sfmedir__V1__ErasureOrder *erasure;
+    Sfmedir__V1__HoldRequest *hold;
+    Sfmedir__V1__RetentionRule *set_rule;
+    char *release;
+    char *remove_rule;
+    uint32_t confirmed_day;
+  };
+};
+#define SFMEDIR__V1__RETENTION_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__retention_request__descriptor) \
+    , {0,NULL}, SFMEDIR__V1__RETENTION_REQUEST__ACT__NOT_SET, {0} }
+
+
+/*
+ * One part of the answer of Retention. A call returns at least one.
+ */
+struct  Sfmedir__V1__RetentionReply
+{
+  ProtobufCMessage base;
+  /*
+   * All rules; after a change, the former ones of that name.
+   */
+  size_t n_rules;
+  Sfmedir__V1__RetentionRule **rules;
+  /*
+   * After a change: the placed or released ones, in order.
+   */
+  size_t n_holds;
+  Sfmedir__V1__LegalHold **holds;
+  /*
+   * For `hold`: one for each target, in order.
+   */
+  size_t n_outcomes;
+  Sfmedir__V1__TargetOutcome **outcomes;
+  size_t n_studies;
+  Sfmedir__V1__StudyRetention **studies;
+  size_t n_counts;
+  Sfmedir__V1__RetentionCount **counts;
+  /*
+   * The date by which studies are due, as YYYY-MM-DD.
+   */
+  char *today;
+  /*
+   * The clocks' date, if it is more than two days later; else empty.
+   */
+  char *clock_today;
+};
+#define SFMEDIR__V1__RETENTION_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__retention_reply__descriptor) \
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
  * A selection of past changes. Each field that is set must match.
  */
 struct  Sfmedir__V1__ChangeSelection
@@ -2025,6 +2151,18 @@ void   sfmedir__v1__get_patients_request__init
 /* Sfmedir__V1__ChangePatientsRequest methods */
 void   sfmedir__v1__change_patients_request__init
                      (Sfmedir__V1__ChangePatientsRequest         *message);
+/* Sfmedir__V1__HoldRequest methods */
+void   sfmedir__v1__hold_request__init
+                     (Sfmedir__V1__HoldRequest         *message);
+/* Sfmedir__V1__DueQuestion methods */
+void   sfmedir__v1__due_question__init
+                     (Sfmedir__V1__DueQuestion         *message);
+/* Sfmedir__V1__RetentionRequest methods */
+void   sfmedir__v1__retention_request__init
+                     (Sfmedir__V1__RetentionRequest         *message);
+/* Sfmedir__V1__RetentionReply methods */
+void   sfmedir__v1__retention_reply__init
+                     (Sfmedir__V1__RetentionReply         *message);
 /* Sfmedir__V1__ChangeSelection methods */
 void   sfmedir__v1__change_selection__init
                      (Sfmedir__V1__ChangeSelection         *message);
@@ -2113,6 +2251,10 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descripto
 extern const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__hold_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__due_question__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__retention_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__retention_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__history_reply__descriptor;

@@ -13,6 +13,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 #include "mo.pb-c.h"
 #include "operations.pb-c.h"
+#include "retention.pb-c.h"
 #include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__Omission Sfmedir__V1__Omission;

@@ -176,10 +176,19 @@ struct  Sfmedir__V1__SlaveHealth
    * Whether the slave runs, but refuses its folder because that is empty or has another store.
    */
   protobuf_c_boolean wrong_store;
+  /*
+   * What the slave is expected to get; 0: nothing, or unknown.
+   */
+  uint64_t growth_bytes_per_day;
+  /*
+   * When only the reserve will be free at that rate, in milliseconds since 1970. 0: unknown, or not
+   * within 100 years.
+   */
+  uint64_t full_at_milliseconds;
 };
 #define SFMEDIR__V1__SLAVE_HEALTH__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_health__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, NULL, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, NULL, 0, 0, 0 }
 
 
 /*

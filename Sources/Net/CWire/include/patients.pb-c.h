@@ -10,6 +10,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 #include "archive.pb-c.h"
+#include "retention.pb-c.h"
 
 typedef struct Sfmedir__V1__PatientAlias Sfmedir__V1__PatientAlias;
 typedef struct Sfmedir__V1__PatientDoubt Sfmedir__V1__PatientDoubt;
@@ -167,10 +168,15 @@ struct  Sfmedir__V1__PatientStudy
    */
   size_t n_named_ids;
   ProtobufCBinaryData *named_ids;
+  /*
+   * The legal holds that cover the study.
+   */
+  size_t n_hold_ids;
+  ProtobufCBinaryData *hold_ids;
 };
 #define SFMEDIR__V1__PATIENT_STUDY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_study__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, NULL, 0,NULL }
+    , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -187,10 +193,15 @@ struct  Sfmedir__V1__PatientReport
   size_t n_studies;
   Sfmedir__V1__PatientStudy **studies;
   protobuf_c_boolean withheld;
+  /*
+   * The holds of `studies`.
+   */
+  size_t n_holds;
+  Sfmedir__V1__LegalHold **holds;
 };
 #define SFMEDIR__V1__PATIENT_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_report__descriptor) \
-    , {0,NULL}, NULL, 0,NULL, 0 }
+    , {0,NULL}, NULL, 0,NULL, 0, 0,NULL }
 
 
 /* Sfmedir__V1__PatientAlias methods */

@@ -708,10 +708,15 @@ struct  Sfmedir__V1__ErasureOrder
    */
   size_t n_admitted_studies;
   ProtobufCBinaryData *admitted_studies;
+  /*
+   * If the subjects are studies whose retention has ended: the digest of their marks, 16 bytes.
+   * Masters erase nothing if the studies have another one. Only from level 2 on.
+   */
+  ProtobufCBinaryData due_digest;
 };
 #define SFMEDIR__V1__ERASURE_ORDER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_order__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, 0, 0,NULL }
+    , 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, 0, 0,NULL, {0,NULL} }
 
 
 /*
@@ -791,8 +796,8 @@ struct  Sfmedir__V1__ErasureOutcome
    */
   uint32_t lock_days;
   /*
-   * Whether the masters have erased nothing, because a patient has other studies than the order
-   * states.
+   * Whether the masters have erased nothing, because a hold covers a file, or because a patient or
+   * a due study is not as the order states.
    */
   protobuf_c_boolean is_refused;
   /*
@@ -921,10 +926,15 @@ struct  Sfmedir__V1__LeaderReport
    * The cluster's level. The root states the format of this level.
    */
   uint32_t level;
+  /*
+   * The sites that have a legal hold.
+   */
+  size_t n_held_sites;
+  char **held_sites;
 };
 #define SFMEDIR__V1__LEADER_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__leader_report__descriptor) \
-    , 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0 }
+    , 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, 0,NULL }
 
 
 /*

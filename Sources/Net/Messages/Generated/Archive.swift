@@ -183,6 +183,7 @@ public struct RowEffect: WireEnum {
   public static let attached = RowEffect(rawValue: 1)
   public static let tombstone = RowEffect(rawValue: 2)
   public static let referenced = RowEffect(rawValue: 15)
+  public static let hold = RowEffect(rawValue: 60)
 }
 
 public struct RowFacts: WireMessage, Equatable {
@@ -308,6 +309,7 @@ public struct RowAction: WireEnum {
   public static let derive = RowAction(rawValue: 11)
   public static let identify = RowAction(rawValue: 12)
   public static let review = RowAction(rawValue: 20)
+  public static let retain = RowAction(rawValue: 60)
 }
 
 public struct RowContent: WireMessage, Equatable {

@@ -305,6 +305,7 @@ public struct KeyStoreState: WireMessage, Equatable {
   public var holding: [String] = []
   public var keysSerial: UInt64 = 0
   public var format: UInt32 = 0
+  public var heldSites: [String] = []
 
   public init() {}
   public init(
@@ -314,7 +315,8 @@ public struct KeyStoreState: WireMessage, Equatable {
     voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil,
     promotion: Promotion? = nil, primary: String = "", isStandby: Bool = false,
     releases: [Release] = [], officersNeeded: UInt32 = 0, certificateDays: UInt32 = 0,
-    codeSpaces: [String] = [], holding: [String] = [], keysSerial: UInt64 = 0, format: UInt32 = 0
+    codeSpaces: [String] = [], holding: [String] = [], keysSerial: UInt64 = 0, format: UInt32 = 0,
+    heldSites: [String] = []
   ) {
     self.cluster = cluster
     self.rootSerial = rootSerial
@@ -338,6 +340,7 @@ public struct KeyStoreState: WireMessage, Equatable {
     self.holding = holding
     self.keysSerial = keysSerial
     self.format = format
+    self.heldSites = heldSites
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreState>) { sfmedir__v1__key_store_state__init(c) }
@@ -364,6 +367,7 @@ public struct KeyStoreState: WireMessage, Equatable {
     try a.copy(&holding, &c.holding, &c.n_holding)
     try a.copy(&keysSerial, &c.keys_serial)
     try a.copy(&format, &c.format)
+    try a.copy(&heldSites, &c.held_sites, &c.n_held_sites)
   }
 }
 

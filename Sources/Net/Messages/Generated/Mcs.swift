@@ -88,12 +88,16 @@ public struct LookupRequest: WireMessage, Equatable {
   public var typedNames: [[UInt8]] = []
   public var surveyedNames: [[UInt8]] = []
   public var tombstoneNames: [[UInt8]] = []
+  public var heldNames: [[UInt8]] = []
+  public var erasure: ErasureOrder?
+  public var withClock: Bool = false
 
   public init() {}
   public init(
     names: [[UInt8]] = [], samples: Bool = false, withAllFiles: Bool = false,
     withDescriptions: Bool = false, withPictures: Bool = false, studyID: [UInt8] = [],
-    typedNames: [[UInt8]] = [], surveyedNames: [[UInt8]] = [], tombstoneNames: [[UInt8]] = []
+    typedNames: [[UInt8]] = [], surveyedNames: [[UInt8]] = [], tombstoneNames: [[UInt8]] = [],
+    heldNames: [[UInt8]] = [], erasure: ErasureOrder? = nil, withClock: Bool = false
   ) {
     self.names = names
     self.samples = samples
@@ -104,6 +108,9 @@ public struct LookupRequest: WireMessage, Equatable {
     self.typedNames = typedNames
     self.surveyedNames = surveyedNames
     self.tombstoneNames = tombstoneNames
+    self.heldNames = heldNames
+    self.erasure = erasure
+    self.withClock = withClock
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LookupRequest>) { sfmedir__v1__lookup_request__init(c) }
@@ -117,6 +124,9 @@ public struct LookupRequest: WireMessage, Equatable {
     try a.copy(&typedNames, &c.typed_names, &c.n_typed_names)
     try a.copy(&surveyedNames, &c.surveyed_names, &c.n_surveyed_names)
     try a.copy(&tombstoneNames, &c.tombstone_names, &c.n_tombstone_names)
+    try a.copy(&heldNames, &c.held_names, &c.n_held_names)
+    try a.copy(&erasure, &c.erasure)
+    try a.copy(&withClock, &c.with_clock)
   }
 }
 
@@ -182,12 +192,14 @@ public struct LookupReply: WireMessage, Equatable {
   public var level: UInt32 = 0
   public var surveys: [NameSurvey] = []
   public var erasedNames: [ErasedName] = []
+  public var holds: [NameHolds] = []
+  public var clock: LeaderClock?
 
   public init() {}
   public init(
     matches: [NameMatch] = [], records: [ObjectRecord] = [], consents: [SealedRow] = [],
     typedRows: [SealedRow] = [], level: UInt32 = 0, surveys: [NameSurvey] = [],
-    erasedNames: [ErasedName] = []
+    erasedNames: [ErasedName] = [], holds: [NameHolds] = [], clock: LeaderClock? = nil
   ) {
     self.matches = matches
     self.records = records
@@ -196,6 +208,8 @@ public struct LookupReply: WireMessage, Equatable {
     self.level = level
     self.surveys = surveys
     self.erasedNames = erasedNames
+    self.holds = holds
+    self.clock = clock
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LookupReply>) { sfmedir__v1__lookup_reply__init(c) }
@@ -207,6 +221,8 @@ public struct LookupReply: WireMessage, Equatable {
     try a.copy(&level, &c.level)
     try a.copy(&surveys, &c.surveys, &c.n_surveys)
     try a.copy(&erasedNames, &c.erased_names, &c.n_erased_names)
+    try a.copy(&holds, &c.holds, &c.n_holds)
+    try a.copy(&clock, &c.clock)
   }
 }
 

@@ -1187,6 +1187,155 @@ public struct ChangePatientsRequest: WireMessage, Equatable {
   }
 }
 
+public struct HoldRequest: WireMessage, Equatable {
+  public var targets: [SubjectTarget] = []
+  public var reason: String = ""
+
+  public init() {}
+  public init(
+    targets: [SubjectTarget] = [], reason: String = ""
+  ) {
+    self.targets = targets
+    self.reason = reason
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HoldRequest>) { sfmedir__v1__hold_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HoldRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&targets, &c.targets, &c.n_targets)
+    try a.copy(&reason, &c.reason)
+  }
+}
+
+public struct DueQuestion: WireMessage, Equatable {
+  public var all: Bool = false
+  public var studyIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    all: Bool = false, studyIDs: [[UInt8]] = []
+  ) {
+    self.all = all
+    self.studyIDs = studyIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DueQuestion>) { sfmedir__v1__due_question__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DueQuestion, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&all, &c.all)
+    try a.copy(&studyIDs, &c.study_ids, &c.n_study_ids)
+  }
+}
+
+public struct RetentionRequest: WireMessage, Equatable {
+  public enum Act: Equatable, Sendable {
+    case listRules(Empty)
+    case listHolds(Empty)
+    case setRule(RetentionRule)
+    case removeRule(String)
+    case hold(HoldRequest)
+    case release(String)
+    case due(DueQuestion)
+    case erasure(ErasureOrder)
+    case confirmedDay(UInt32)
+  }
+
+  public var command: [UInt8] = []
+  public var act: Act?
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], act: Act? = nil
+  ) {
+    self.command = command
+    self.act = act
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RetentionRequest>) { sfmedir__v1__retention_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RetentionRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    if a.encodes {
+      switch act {
+      case .listRules(let v):
+        c.act_case.rawValue = 2
+        c.list_rules = v.wire(in: a)
+      case .listHolds(let v):
+        c.act_case.rawValue = 3
+        c.list_holds = v.wire(in: a)
+      case .setRule(let v):
+        c.act_case.rawValue = 4
+        c.set_rule = v.wire(in: a)
+      case .removeRule(let v):
+        c.act_case.rawValue = 5
+        c.remove_rule = v.wire(in: a)
+      case .hold(let v):
+        c.act_case.rawValue = 6
+        c.hold = v.wire(in: a)
+      case .release(let v):
+        c.act_case.rawValue = 7
+        c.release = v.wire(in: a)
+      case .due(let v):
+        c.act_case.rawValue = 8
+        c.due = v.wire(in: a)
+      case .erasure(let v):
+        c.act_case.rawValue = 9
+        c.erasure = v.wire(in: a)
+      case .confirmedDay(let v):
+        c.act_case.rawValue = 10
+        c.confirmed_day = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.act_case.rawValue {
+      case 2: act = .listRules(try .init(wire: c.list_rules, in: a))
+      case 3: act = .listHolds(try .init(wire: c.list_holds, in: a))
+      case 4: act = .setRule(try .init(wire: c.set_rule, in: a))
+      case 5: act = .removeRule(try .init(wire: c.remove_rule, in: a))
+      case 6: act = .hold(try .init(wire: c.hold, in: a))
+      case 7: act = .release(try .init(wire: c.release, in: a))
+      case 8: act = .due(try .init(wire: c.due, in: a))
+      case 9: act = .erasure(try .init(wire: c.erasure, in: a))
+      case 10: act = .confirmedDay(.init(wire: c.confirmed_day, in: a))
+      default: break
+      }
+    }
+  }
+}
+
+public struct RetentionReply: WireMessage, Equatable {
+  public var rules: [RetentionRule] = []
+  public var holds: [LegalHold] = []
+  public var outcomes: [TargetOutcome] = []
+  public var studies: [StudyRetention] = []
+  public var counts: [RetentionCount] = []
+  public var today: String = ""
+  public var clockToday: String = ""
+
+  public init() {}
+  public init(
+    rules: [RetentionRule] = [], holds: [LegalHold] = [], outcomes: [TargetOutcome] = [],
+    studies: [StudyRetention] = [], counts: [RetentionCount] = [], today: String = "",
+    clockToday: String = ""
+  ) {
+    self.rules = rules
+    self.holds = holds
+    self.outcomes = outcomes
+    self.studies = studies
+    self.counts = counts
+    self.today = today
+    self.clockToday = clockToday
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RetentionReply>) { sfmedir__v1__retention_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RetentionReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&rules, &c.rules, &c.n_rules)
+    try a.copy(&holds, &c.holds, &c.n_holds)
+    try a.copy(&outcomes, &c.outcomes, &c.n_outcomes)
+    try a.copy(&studies, &c.studies, &c.n_studies)
+    try a.copy(&counts, &c.counts, &c.n_counts)
+    try a.copy(&today, &c.today)
+    try a.copy(&clockToday, &c.clock_today)
+  }
+}
+
 public struct ChangeSelection: WireMessage, Equatable {
   public var target: SubjectTarget?
   public var commandDigits: String = ""
@@ -1858,6 +2007,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/ChangePatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let review = Method<ReviewRequest, ReviewReply>(
     "sfmedir.v1.ImageOwner/Review", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let retention = Method<RetentionRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/Retention", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let setLabels = Method<LabelRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/SetLabels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let history = Method<ChangeSelection, HistoryReply>(

@@ -1221,6 +1221,8 @@ public struct SiteHealthReply: WireMessage, Equatable {
 
 /// Methods of the service ImageUser.
 public enum ImageUserMethods {
+  public static let getGrowth = Method<Empty, GrowthReply>(
+    "sfmedir.v1.ImageUser/GetGrowth", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let syncSettings = Method<SiteSettings, SiteSettings>(
     "sfmedir.v1.ImageUser/SyncSettings", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let keepQuery = Method<KeepQueryHeader, KeptQuery>(

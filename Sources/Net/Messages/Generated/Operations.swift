@@ -34,6 +34,8 @@ public struct SlaveHealth: WireMessage, Equatable {
   public var awaitsAudit: Bool = false
   public var bucket: SlaveBucket?
   public var wrongStore: Bool = false
+  public var growthBytesPerDay: UInt64 = 0
+  public var fullAtMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
@@ -46,7 +48,8 @@ public struct SlaveHealth: WireMessage, Equatable {
     badShadows: UInt64 = 0, placedShadows: UInt64 = 0, unknownShadows: UInt64 = 0,
     givenUp: Bool = false, garbageShadows: UInt64 = 0, distrusted: Bool = false,
     lastAuditMilliseconds: UInt64 = 0, version: String = "", deletedShadows: UInt64 = 0,
-    awaitsAudit: Bool = false, bucket: SlaveBucket? = nil, wrongStore: Bool = false
+    awaitsAudit: Bool = false, bucket: SlaveBucket? = nil, wrongStore: Bool = false,
+    growthBytesPerDay: UInt64 = 0, fullAtMilliseconds: UInt64 = 0
   ) {
     self.node = node
     self.address = address
@@ -79,6 +82,8 @@ public struct SlaveHealth: WireMessage, Equatable {
     self.awaitsAudit = awaitsAudit
     self.bucket = bucket
     self.wrongStore = wrongStore
+    self.growthBytesPerDay = growthBytesPerDay
+    self.fullAtMilliseconds = fullAtMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveHealth>) { sfmedir__v1__slave_health__init(c) }
@@ -114,6 +119,8 @@ public struct SlaveHealth: WireMessage, Equatable {
     try a.copy(&awaitsAudit, &c.awaits_audit)
     try a.copy(&bucket, &c.bucket)
     try a.copy(&wrongStore, &c.wrong_store)
+    try a.copy(&growthBytesPerDay, &c.growth_bytes_per_day)
+    try a.copy(&fullAtMilliseconds, &c.full_at_milliseconds)
   }
 }
 

@@ -107,12 +107,13 @@ public struct PatientStudy: WireMessage, Equatable {
   public var counts: SubjectCounts?
   public var stated: PatientAlias?
   public var namedIDs: [[UInt8]] = []
+  public var holdIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     studyID: [UInt8] = [], date: String = "", description: String = "", accession: String = "",
     modalities: [String] = [], counts: SubjectCounts? = nil, stated: PatientAlias? = nil,
-    namedIDs: [[UInt8]] = []
+    namedIDs: [[UInt8]] = [], holdIDs: [[UInt8]] = []
   ) {
     self.studyID = studyID
     self.date = date
@@ -122,6 +123,7 @@ public struct PatientStudy: WireMessage, Equatable {
     self.counts = counts
     self.stated = stated
     self.namedIDs = namedIDs
+    self.holdIDs = holdIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientStudy>) { sfmedir__v1__patient_study__init(c) }
@@ -134,6 +136,7 @@ public struct PatientStudy: WireMessage, Equatable {
     try a.copy(&counts, &c.counts)
     try a.copy(&stated, &c.stated)
     try a.copy(&namedIDs, &c.named_ids, &c.n_named_ids)
+    try a.copy(&holdIDs, &c.hold_ids, &c.n_hold_ids)
   }
 }
 
@@ -142,16 +145,18 @@ public struct PatientReport: WireMessage, Equatable {
   public var record: PatientRecord?
   public var studies: [PatientStudy] = []
   public var withheld: Bool = false
+  public var holds: [LegalHold] = []
 
   public init() {}
   public init(
     patientID: [UInt8] = [], record: PatientRecord? = nil, studies: [PatientStudy] = [],
-    withheld: Bool = false
+    withheld: Bool = false, holds: [LegalHold] = []
   ) {
     self.patientID = patientID
     self.record = record
     self.studies = studies
     self.withheld = withheld
+    self.holds = holds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientReport>) { sfmedir__v1__patient_report__init(c) }
@@ -160,6 +165,7 @@ public struct PatientReport: WireMessage, Equatable {
     try a.copy(&record, &c.record)
     try a.copy(&studies, &c.studies, &c.n_studies)
     try a.copy(&withheld, &c.withheld)
+    try a.copy(&holds, &c.holds, &c.n_holds)
   }
 }
 

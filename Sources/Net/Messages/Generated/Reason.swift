@@ -163,6 +163,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case lossyCorrection = "LossyCorrection"
   /// a gateway, or a person through the web server, removes or replaces more files than removals_per_day allows
   case tooManyRemovals = "TooManyRemovals"
+  /// a legal hold covers files that would be removed or erased
+  case underHold = "UnderHold"
   /// the PACS has refused or failed a request
   case pacsFailed = "PacsFailed"
   /// the PACS returns an instance with other content
@@ -511,6 +513,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .placeholderId: .invalidArgument
     case .lossyCorrection: .invalidArgument
     case .tooManyRemovals: .invalidArgument
+    case .underHold: .invalidArgument
     case .pacsFailed: .failedPrecondition
     case .pacsDiffers: .dataLoss
     case .pacsNeedsPlain: .failedPrecondition
@@ -692,6 +695,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .storedWithSeries: "move the whole series: 'sfmedir admin collection move' takes its id"
     case .erasureInDoubt: "officers decide: 'sfmedir help admin erasure' says how"
     case .placeholderId: "name the study instead, or give it the label 'patient'"
+    case .underHold: "only an officer can release it; 'sfmedir admin hold' lists the holds"
     case .pacsFailed: "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"
     case .pacsDiffers: "compare both copies; the original here is unchanged. Many archives keep their first copy of an instance"
     case .pacsNeedsPlain: "see which transfer syntaxes the PACS accepts"

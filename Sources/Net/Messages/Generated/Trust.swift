@@ -565,13 +565,14 @@ public struct ErasureOrder: WireMessage, Equatable {
   public var patients: [ErasedPatient] = []
   public var lifts: UInt64 = 0
   public var admittedStudies: [[UInt8]] = []
+  public var dueDigest: [UInt8] = []
 
   public init() {}
   public init(
     number: UInt64 = 0, site: String = "", subjectIDs: [[UInt8]] = [], wholeSite: Bool = false,
     unknownShadows: Bool = false, orderedAtMilliseconds: UInt64 = 0, signers: String = "",
     signature: [UInt8] = [], patients: [ErasedPatient] = [], lifts: UInt64 = 0,
-    admittedStudies: [[UInt8]] = []
+    admittedStudies: [[UInt8]] = [], dueDigest: [UInt8] = []
   ) {
     self.number = number
     self.site = site
@@ -584,6 +585,7 @@ public struct ErasureOrder: WireMessage, Equatable {
     self.patients = patients
     self.lifts = lifts
     self.admittedStudies = admittedStudies
+    self.dueDigest = dueDigest
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOrder>) { sfmedir__v1__erasure_order__init(c) }
@@ -599,6 +601,7 @@ public struct ErasureOrder: WireMessage, Equatable {
     try a.copy(&patients, &c.patients, &c.n_patients)
     try a.copy(&lifts, &c.lifts)
     try a.copy(&admittedStudies, &c.admitted_studies, &c.n_admitted_studies)
+    try a.copy(&dueDigest, &c.due_digest)
   }
 }
 
@@ -781,11 +784,13 @@ public struct LeaderReport: WireMessage, Equatable {
   public var erasure: ErasureOutcome?
   public var completedOrders: [UInt64] = []
   public var level: UInt32 = 0
+  public var heldSites: [String] = []
 
   public init() {}
   public init(
     voters: [String] = [], slaves: [String] = [], appliedIndex: UInt64 = 0, usage: [KeyUsage] = [],
-    erasure: ErasureOutcome? = nil, completedOrders: [UInt64] = [], level: UInt32 = 0
+    erasure: ErasureOutcome? = nil, completedOrders: [UInt64] = [], level: UInt32 = 0,
+    heldSites: [String] = []
   ) {
     self.voters = voters
     self.slaves = slaves
@@ -794,6 +799,7 @@ public struct LeaderReport: WireMessage, Equatable {
     self.erasure = erasure
     self.completedOrders = completedOrders
     self.level = level
+    self.heldSites = heldSites
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LeaderReport>) { sfmedir__v1__leader_report__init(c) }
@@ -805,6 +811,7 @@ public struct LeaderReport: WireMessage, Equatable {
     try a.copy(&erasure, &c.erasure)
     try a.copy(&completedOrders, &c.completed_orders, &c.n_completed_orders)
     try a.copy(&level, &c.level)
+    try a.copy(&heldSites, &c.held_sites, &c.n_held_sites)
   }
 }
 
