@@ -103,7 +103,9 @@ package final class Archive {
     if !audit.isEmpty { origin.format = max(origin.format, 2) }
     let erasures =
       try others?.settle(in: &keyStore, findings) { try !builder.erasureTable.isComplete($0) } ?? []
-    if erasures.contains(where: { $0.order?.needsLevelTwo == true }) {
+    if erasures.contains(where: { $0.order?.needsLevelTwo == true })
+      || end.decisions.objections.contains(where: { $0.key?.rowKind == .typed })
+    {
       origin.format = max(origin.format, 2)
     }
     if try erasures.contains(where: { try !builder.erasureTable.isComplete($0.order ?? .init()) }) {

@@ -5,12 +5,13 @@ import MasterState
 import Messages
 
 extension LaterDecisions {
-  /// Returns the rows that keep all later objections in force in a restored state.
+  /// Returns the rows that keep all later objections, holds and rules in force in a restored state.
   ///
   /// A study may have come to an objector only after the restored time, by a move, a merge or a
   /// correction. It stays with its former patient, but its row gets the objector's consent.
   func rows(for state: StateBuilder, keys: KeyRing, _ findings: Findings) throws -> [Fact] {
     var facts = objections
+    try reportHolds(missingIn: state, findings)
     let objected = Set(facts.compactMap(\.key).map { $0.id + $0.scope.utf8 })
     let command = PlainRow.Command(.withhold, by: "restore")
     for study in studies {
@@ -38,5 +39,18 @@ extension LaterDecisions {
       }
     }
     return facts
+  }
+
+  private func reportHolds(missingIn state: StateBuilder, _ findings: Findings) throws {
+    for fact in objections {
+      guard let site = fact.key?.scope, case .row(let stated) = fact.value, let row = stated.row,
+        row.facts?.effect == .hold,
+        try state.rowTable(of: site).present(row.name)?.facts?.deleted ?? true
+      else { continue }
+      let name =
+        row.facts?.tokens.isEmpty == true
+        ? "a later rule of retention" : "the later legal hold \(row.id.shortID)"
+      findings.remark("\(name) at the site \(site) stays in force")
+    }
   }
 }

@@ -196,6 +196,9 @@ import Testing
   @Test func erasingASiteRevokesAllItsOwnersAndDestroysOnlyItsKeys() throws {
     for name in ["mo-2", "main2/mo-1"] { try rules.admit(.imageOwner, name) }
     let order = ErasureOrder(site: "main", wholeSite: true)
+    rules.contents.follow(LeaderReport(heldSites: ["main"]), at: rules.now)
+    #expect(rules.refusal { try $0.order(order, Decision(), at: $1) }?.reason == .underHold)
+    rules.contents.follow(LeaderReport(heldSites: ["main2"]), at: rules.now)
     try rules.change { try $0.order(order, Decision(), at: $1) }
     #expect(rules.contents.secrets.keys.compactMap(\.name.site) == ["main2", "main2"])
     #expect(rules.contents.currentKey(.index) != nil)

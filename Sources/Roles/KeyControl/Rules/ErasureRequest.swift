@@ -27,6 +27,13 @@ struct ErasureRequest {
     guard request.lifts == 0 || format >= 2 else {
       throw RPCError(.levelTooLow, "an erasure can be lifted after 'sfmedir admin upgrade'")
     }
+    let isOfStudies = !ids.isEmpty && ids.allSatisfy { Subject($0)?.level == .study }
+    guard request.dueDigest.isEmpty || request.dueDigest.count == 16 && isOfStudies else {
+      throw RPCError(.invalidArgument, "a list of what is due has a digest, and only studies")
+    }
+    guard request.dueDigest.isEmpty || format >= 2 else {
+      throw RPCError(.levelTooLow, "what is due can be erased after 'sfmedir admin upgrade'")
+    }
     // A site that has left may have no officers, so those of other sites can name it.
     let site =
       request.wholeSite ? request.site : request.unknownShadows ? Identity.mainSite : caller.site
@@ -34,7 +41,8 @@ struct ErasureRequest {
       site: site, subjectIDs: ids, wholeSite: request.wholeSite,
       unknownShadows: request.unknownShadows,
       patients: format >= 2 ? try Self.patients(of: request) : [], lifts: request.lifts,
-      admittedStudies: request.lifts == 0 ? [] : Self.sorted(request.admittedStudies))
+      admittedStudies: request.lifts == 0 ? [] : Self.sorted(request.admittedStudies),
+      dueDigest: request.dueDigest)
     guard order.admittedStudies.count <= maximum,
       order.admittedStudies.allSatisfy({ Subject($0)?.level == .study })
     else { throw RPCError(.invalidArgument, "officers admit at most \(maximum) studies at once") }
@@ -86,6 +94,7 @@ struct ErasureRequest {
           : "these can be stored: \(list(order.admittedStudies))")
     }
     let text = "erase at site \(order.site), with all copies: \(list(order.subjectIDs))"
+    if !order.dueDigest.isEmpty { return text + " (due, list \(order.dueDigest.hex))" }
     if order.patients.isEmpty { return text }
     let studies = UInt64(order.patients.reduce(0) { $0 + $1.studyIDs.count })
     let digest = sha256(ErasureOrder(patients: order.patients).encoded()).prefix(16)

@@ -31,6 +31,9 @@ extension KeyStoreContents {
     order.signers = decision.signers
     order.signature = try authority(at: now).key.signature(for: order.signedBytes)
     if order.wholeSite {
+      guard !state.heldSites.contains(order.site) else {
+        throw RPCError(.underHold, "the site '\(order.site)' has a legal hold")
+      }
       let keys = liveKeys.filter { $0.name.site == order.site }
       guard !keys.isEmpty else {
         throw RPCError(.noSuchMember, "the site '\(order.site)' has no keys, and so no files")
@@ -123,6 +126,7 @@ extension KeyStoreContents {
     if let purge = state.purge, purge.logIndex > leader.appliedIndex {
       state.purge?.logIndex = leader.appliedIndex
     }
+    state.heldSites = leader.heldSites.prefix(1000).filter(Identity.isName)
     repeatErasures(missingAt: leader, at: now)
     guard let new = leader.erasure,
       let place = state.erasures.firstIndex(where: {

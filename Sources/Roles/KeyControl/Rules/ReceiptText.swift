@@ -23,6 +23,9 @@ struct ReceiptText {
       "Ordered:    \(timeText(milliseconds: order.orderedAtMilliseconds))",
       (isFinished ? "Finished:   " : "Purged:     ") + timeText(now),
     ]
+    if !order.dueDigest.isEmpty {
+      lines.append("Reason:     the period of retention has ended; list \(order.dueDigest.shortID)")
+    }
     func add(_ title: String, _ items: [String]) {
       if !items.isEmpty { lines += ["", title] + items.map { "  " + $0 } }
     }

@@ -46,6 +46,7 @@ struct NameLookup: Sendable {
     }
     try await addTypedRows(to: &output)
     try await addSurveys(to: &output)
+    try await addHolds(to: &output)
 
     let sent = try await addRecords(naming: files, to: &output)
     // The files of a deleted object may be in another object now.
@@ -66,9 +67,35 @@ struct NameLookup: Sendable {
         let erased = try request.tombstoneNames.map(reader.erasedNames(of: site).entry)
         return LookupReply(
           level: try reader.level(),
-          erasedNames: erased.filter { max($0.erasure, $0.admission) > 0 }
-        )
+          erasedNames: erased.filter { max($0.erasure, $0.admission) > 0 },
+          clock: request.withClock ? try clock(reader) : nil)
       })
+  }
+
+  private func clock(_ reader: RecordReader) throws -> LeaderClock {
+    LeaderClock(
+      dateMilliseconds: Runtime.clock.wallMilliseconds(),
+      runningMilliseconds: try reader.runningTime().milliseconds,
+      firstStoredMilliseconds: try reader.objectTable.firstStored(at: site)?.milliseconds ?? 0)
+  }
+
+  private func addHolds(to output: inout Output) async throws {
+    var found = try await queries.flatMap(request.heldNames, context) {
+      [NameHolds(name: $1, holdIDs: try $0.holdTable(of: site).ids(under: $1))]
+    }
+    if let order = request.erasure {
+      let ids = try await queries.read(context) { try $0.holdTable(of: site).ids(against: order) }
+      found.append(NameHolds(holdIDs: ids))
+    }
+    for holds in found where !holds.holdIDs.isEmpty {
+      try await output.add(LookupReply(holds: [holds]))
+    }
+    let names = Set(found.flatMap(\.holdIDs)).map { RowName(.typed, $0) }
+    try await queries.stream(names, context) {
+      try $0.row($1, at: site)
+    } send: {
+      try await output.add(LookupReply(typedRows: $0))
+    }
   }
 
   private func addTypedRows(to output: inout Output) async throws {
@@ -187,11 +214,13 @@ private struct Output {
     reply.consents += part.consents
     reply.typedRows += part.typedRows
     reply.surveys += part.surveys
+    reply.holds += part.holds
   }
 
   mutating func finish(with last: LookupReply) async throws {
     try await add(last)
     reply.level = last.level
+    reply.clock = last.clock
     reply.erasedNames = last.erasedNames
     try await call.send(reply)
   }

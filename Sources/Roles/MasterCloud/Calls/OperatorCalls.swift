@@ -16,6 +16,7 @@ struct OperatorCalls: Sendable {
   let keys: KeySource
   let survey: RepairSurvey
   let toleranceSurvey: ToleranceSurvey
+  let forecast: Forecast
   let repair: ClusterRepair
   let logger: Logger
   let poller: SlavePoller
@@ -56,6 +57,7 @@ struct OperatorCalls: Sendable {
       )
     }
     reply.slaves = slaves.summary(onSlaves)
+    try await forecast.complete(&reply)
     let missing = try await state.read { [keys] in try $0.keyTable.missing(in: keys.ring) }
     reply.missingKeys = Array(missing.prefix(100))
     var progress = repair.progress.status

@@ -33,6 +33,8 @@ struct ReadCalls: Sendable {
       try CallLimits.check(request.typedNames, atMost: RowLimits.lookupNames)
       try CallLimits.check(request.surveyedNames, atMost: RowLimits.lookupNames)
       try CallLimits.check(request.tombstoneNames, atMost: RowLimits.lookupNames)
+      try CallLimits.check(request.heldNames, atMost: RowLimits.lookupNames)
+      try CallLimits.check(request.erasure?.subjectIDs ?? [], atMost: RowLimits.targets)
       try await log.readBarrier()
       try await NameLookup(queries: queries, fetches: fetches, request: request, call: call)
         .answer()

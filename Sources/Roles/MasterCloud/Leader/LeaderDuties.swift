@@ -20,6 +20,7 @@ struct LeaderDuties: Sendable {
   let repair: ClusterRepair
   let upkeep: RecordUpkeep
   let toleranceSurvey: ToleranceSurvey
+  let forecast: Forecast
   let expiry: Expiry
   let erasures: OrderedErasure
   let journal: JournalKeeper
@@ -85,6 +86,7 @@ struct LeaderDuties: Sendable {
     }
     startStoringInventory()
     toleranceSurvey.start(on: workers)
+    forecast.start(on: workers)
     await repair.start(on: workers)
   }
 
@@ -161,7 +163,7 @@ struct LeaderDuties: Sendable {
         appliedIndex: base.position.index,
         usage: try machine.keyTable.usage(of: closed).map(machine.blockTable.adding),
         erasure: outcome, completedOrders: try machine.erasureTable.numbers(limit: 1000),
-        level: try machine.level())
+        level: try machine.level(), heldSites: try machine.heldSites())
     }
   }
 }

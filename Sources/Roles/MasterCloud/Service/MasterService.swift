@@ -32,6 +32,7 @@ public final class MasterService: Sendable {
   private let keyControl: Channel?
   let reader: ShadowReader
   let survey: RepairSurvey
+  private let forecast: Forecast
   let repair: ClusterRepair
   private let foreground = ForegroundGauge()
   let uploads: UploadPipeline
@@ -92,6 +93,7 @@ public final class MasterService: Sendable {
     lock = try Self.lock(directory)
     let state = try await Self.openState(node, cluster, directory, configuration, audit)
     self.state = state
+    forecast = Forecast(state: state)
     // The guard holds the voter's log, so the voter must not hold the guard.
     let notifyGuard = Locked<@Sendable () -> Void>({})
     let voter = try await Self.openVoter(
@@ -170,7 +172,7 @@ public final class MasterService: Sendable {
     LeaderDuties(
       configuration: configuration, state: state, log: log, voter: voter, restores: restores,
       keys: keys, comparison: comparison, sweeper: sweeper, repair: repair, upkeep: upkeep,
-      toleranceSurvey: toleranceSurvey, expiry: expiry,
+      toleranceSurvey: toleranceSurvey, forecast: forecast, expiry: expiry,
       erasures: erasures, journal: journal,
       newcomers: Newcomers(roster: rosterCalls, voters: voterCalls),
       auditCollector: auditCollector, date: SteadyDate(folder: directory), workers: leaderWorkers,
@@ -415,7 +417,7 @@ public final class MasterService: Sendable {
     OperatorCalls(
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,
       journal: journal, keys: keys, survey: survey, toleranceSurvey: toleranceSurvey,
-      repair: repair, logger: logger, poller: poller
+      forecast: forecast, repair: repair, logger: logger, poller: poller
     ).register(on: &router)
     ObjectExplanation(
       state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, survey: survey,

@@ -3,12 +3,15 @@ import Enrollment
 import Messages
 import SQLite
 
-/// The erasures and objections that a restored state may lack (docs/design/archive.md, section 6).
+/// The erasures, objections, holds and rules that a restored state may lack
+/// (docs/design/archive.md, section 6).
 package struct LaterDecisions: Sendable {
   /// The orders that masters have carried out, by their numbers. The reader must verify their
   /// signatures.
   package private(set) var orders: [UInt64: ErasureOrder] = [:]
   private var latestObjections: [[UInt8]: Fact] = [:]
+  /// The rules that were removed. Unlike a hold, a rule can make studies due, so none returns.
+  private var removedRules: Set<[UInt8]> = []
   private var latestStudies: [[UInt8]: Study] = [:]
 
   /// The consents on which a study has come to depend, for example by a move or a merge.
@@ -21,9 +24,9 @@ package struct LaterDecisions: Sendable {
 
   package init() {}
 
-  /// The latest objection of each patient, as facts of the journal.
+  /// The latest objection of each patient, and the holds and rules, as facts of the journal.
   package var objections: [Fact] {
-    latestObjections.keys.inOrder.compactMap { latestObjections[$0] }
+    Set(latestObjections.keys).subtracting(removedRules).inOrder.compactMap { latestObjections[$0] }
   }
 
   /// The latest version of each study that was changed.
@@ -36,7 +39,7 @@ package struct LaterDecisions: Sendable {
         + studies.flatMap { sha256($0.name.id + $0.consents.joined()) })
   }
 
-  /// Keeps a fact if it is a signed order, an objection or a changed study.
+  /// Keeps a fact if it is a signed order, an objection, a hold, a rule or a changed study.
   ///
   /// - Parameters:
   ///   - isSigned: whether an authority of the cluster has signed an order.
@@ -52,10 +55,14 @@ package struct LaterDecisions: Sendable {
       key == Self.key(of: row, at: key.scope)
     else { return }
     let name = row.id + key.scope.utf8
-    if row.kind == .consent, row.stated.withheld,
-      key.number > latestObjections[name]?.key?.number ?? 0, isAuthentic(row, key.scope)
+    if row.protects, key.number > latestObjections[name]?.key?.number ?? 0,
+      isAuthentic(row, key.scope)
     {
       latestObjections[name] = fact
+    } else if row.stated.effect == .hold, row.stated.deleted, row.stated.tokens.isEmpty,
+      isAuthentic(row, key.scope)
+    {
+      removedRules.insert(name)
     } else if row.kind == .study, row.version > latestStudies[name]?.version ?? 1,
       isAuthentic(row, key.scope)
     {
@@ -68,13 +75,13 @@ package struct LaterDecisions: Sendable {
     FactKey(kind: .row, scope: site, rowKind: row.kind, id: row.id, number: UInt64(row.version))
   }
 
-  /// Reads the orders, the present consent rows and the rows of withheld studies from the file of a
-  /// stopped master's state.
+  /// Reads the orders, the present consent rows, holds and rules, and the rows of withheld studies
+  /// from the file of a stopped master's state.
   package static func facts(inStateAt path: String) throws -> [Fact] {
     let database = try Database(path: path)
     defer { database.close() }
     let orders = try database.all("SELECT body FROM orders", []) { $0.blob(0) }
-    let rows = try database.all(
+    var rows = try database.all(
       """
       SELECT site, body, written_at FROM rows
       WHERE site IN (SELECT site FROM key_usage) AND kind = ? AND replaced_at = 0
@@ -83,6 +90,15 @@ package struct LaterDecisions: Sendable {
         AND replaced_at = 0
       """, [.number(RowKind.consent.rawValue), .number(RowKind.study.rawValue)]
     ) { (site: $0.text(0), body: $0.blob(1), time: $0.time(2)) }
+    if try database.level() >= ClusterLevel.ofTypedRows {
+      rows += try database.all(
+        """
+        SELECT site, body, written_at FROM rows WHERE replaced_at = 0 AND (site, kind, id) IN
+          (SELECT site, ?, id FROM typed_keys
+            WHERE site IN (SELECT site FROM key_usage) AND key = ?)
+        """, [.number(RowKind.typed.rawValue), .blob(TypedRowIndex.Key.lasting.bytes)]
+      ) { (site: $0.text(0), body: $0.blob(1), time: $0.time(2)) }
+    }
     return try orders.map { Fact(value: .order(try database.decode($0))) }
       + rows.map { found in
         let row: SealedRow = try database.decode(found.body)
@@ -91,4 +107,9 @@ package struct LaterDecisions: Sendable {
           value: .row(RowFact(row: row, writtenAtMilliseconds: found.time.milliseconds)))
       }
   }
+}
+
+extension SealedRow {
+  /// Whether the row is an objection, a hold or a rule that is in force.
+  var protects: Bool { kind == .consent && stated.withheld || kind == .typed && stated.isHolding }
 }

@@ -103,8 +103,8 @@ package struct StateBuilder: StateTable {
   /// - Parameters:
   ///   - staged: The facts and blocks that the restore has read.
   ///   - origin: Says where the restored journal ends, and so where the masters continue it.
-  ///   - later: Rows from after the restored time that the state must keep: those in which patients
-  ///     withhold their consent.
+  ///   - later: Rows from after the restored time that the state must keep: objections, holds and
+  ///     rules.
   ///   - erasures: The erasures that the state must have, in order. Those that it lacks are carried
   ///     out, or only noted if they are void.
   ///   - audit: Pieces of the audit from after the restored time, which the state keeps too.

@@ -55,6 +55,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     }
     for row in writtenInOrder where row.kind == .object { try checkObject(row) }
     try checkInstances(overridesErasure: overridesErasure)
+    try checkHolds()
     for key in FileTable.Key.allCases { try checkUniqueness(of: key) }
     try checkFileLabels()
     try checkAttachedRows()
@@ -163,7 +164,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     var exists = try row.kind.parentKind.map { try future($0, parent) != nil } ?? true
     if row.kind == .object, row.id != record?.objectID { exists = false }
     if row.kind == .labels { exists = try hasSubject(row.id, of: row) }
-    if row.kind == .typed, !parent.isEmpty, !row.stated.deleted, row.stated.effect != .tombstone {
+    if row.kind == .typed, !parent.isEmpty, !row.stated.deleted, !row.stated.outlastsParent {
       exists = try hasSubject(parent, of: row)
     }
     guard exists else {
@@ -227,6 +228,26 @@ struct CheckedCommit: StateTable, CheckedUpload {
         throw RPCError(.instanceErased, "officers have erased this instance")
       }
     }
+  }
+
+  /// Throws if the commit removes a held file. Another copy of its instance may take its place,
+  /// because the former copy does not expire.
+  private func checkHolds() throws {
+    // A hold must not succeed while the masters go on to erase what it covers.
+    if written.values.contains(where: { $0.stated.isHolding && !$0.stated.tokens.isEmpty }),
+      try erasureTable.isUnderWay()
+    {
+      throw RPCError(.rowChanged, "the masters are carrying out an erasure")
+    }
+    let removed = toggled.filter(\.file.isVisible)
+    if removed.isEmpty { return }
+    let arriving = (record?.files ?? []) + toggled.map(\.file).filter { !$0.isVisible }
+    let names = Set(arriving.flatMap { [$0.fileID, $0.instanceToken] }).subtracting([[]])
+    let lost = removed.filter { names.isDisjoint(with: [$0.file.fileID, $0.file.instanceToken]) }
+    guard let hold = try holdTable(of: site).ids(over: Set(lost.map(\.objectID))).first else {
+      return
+    }
+    throw RPCError(.underHold, "the legal hold \(hold.shortID) covers these files")
   }
 
   private func checkUniqueness(of key: FileTable.Key) throws {

@@ -82,7 +82,7 @@ package enum RowRules {
     }
     if row.kind == .typed {
       guard facts.type > 0,
-        [.unspecified, .attached, .tombstone, .referenced].contains(facts.effect),
+        [.unspecified, .attached, .tombstone, .referenced, .hold].contains(facts.effect),
         facts.effect != .referenced || facts.tokens.count == 1
       else { return false }
       allowed.type = facts.type

@@ -153,7 +153,7 @@ package struct RowTable: StateTable {
     try drop(RowName(.labels, parent))
     for name in try typedRows(below: parent) {
       let facts = try facts(.typed, name.id)
-      if facts.parent == parent, facts.effect != .tombstone { try drop(name) }
+      if facts.parent == parent, !facts.outlastsParent { try drop(name) }
     }
     if let kind = childKind.parentKind { try drop(RowName(kind, parent)) }
   }
@@ -185,6 +185,13 @@ extension RowKind {
 
   /// Whether a version of such a row can say that the row is deleted.
   var canBeDeleted: Bool { isForUsers || self == .typed }
+}
+
+extension RowFacts {
+  /// Whether this is the row of a hold or a rule that is in force.
+  var isHolding: Bool { effect == .hold && !deleted }
+
+  var outlastsParent: Bool { effect == .tombstone || isHolding }
 }
 
 extension SealedRow {

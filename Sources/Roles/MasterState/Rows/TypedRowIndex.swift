@@ -3,7 +3,7 @@ import Messages
 import SQLite
 
 /// Finds the typed rows of one site by what masters can read of their present versions
-/// (docs/formats/rows.md#typed-rows). Deleted rows are not in the index.
+/// (docs/formats/rows.md#typed-rows). Of deleted rows, the index has only released holds.
 package struct TypedRowIndex: StateTable {
   package let database: Database
   let site: String
@@ -13,11 +13,17 @@ package struct TypedRowIndex: StateTable {
     case token([UInt8])
     case attached(to: [UInt8])
     case type(UInt32)
+    /// All holds that cover something, also released ones.
+    case holds
+    /// All holds and rules that are in force.
+    case lasting
 
-    fileprivate var bytes: [UInt8] {
+    var bytes: [UInt8] {
       switch self {
       case .token(let token): return [1] + token
       case .attached(let parent): return [2] + parent
+      case .holds: return [4]
+      case .lasting: return [5]
       case .type(let number):
         var bytes: [UInt8] = [3]
         bytes.append(bigEndian: number)
@@ -106,8 +112,13 @@ package struct TypedRowIndex: StateTable {
   }
 
   private static func keys(of row: SealedRow?) -> Set<[UInt8]> {
-    guard let row, row.kind == .typed, !row.stated.deleted else { return [] }
-    var keys = [Key.type(row.stated.type)] + row.stated.tokens.map(Key.token)
+    guard let row, row.kind == .typed else { return [] }
+    let isHold = row.stated.effect == .hold && !row.stated.tokens.isEmpty
+    guard isHold || !row.stated.deleted else { return [] }
+    var keys = row.stated.tokens.map(Key.token)
+    if isHold { keys.append(.holds) }
+    if row.stated.isHolding { keys.append(.lasting) }
+    if !row.stated.deleted { keys.append(.type(row.stated.type)) }
     if let parent = row.attachedParent { keys.append(.attached(to: parent)) }
     return Set(keys.map(\.bytes))
   }

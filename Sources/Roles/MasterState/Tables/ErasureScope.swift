@@ -124,12 +124,12 @@ struct ErasureScope: StateTable {
     }
   }
 
-  private func copies(ofFile id: [UInt8]) throws -> [FileTable.Copy] {
+  func copies(ofFile id: [UInt8]) throws -> [FileTable.Copy] {
     guard let file = FileID(id) else { return [] }
     return try fileTable.copies(of: file).filter { $0.site == order.site && !$0.file.erased }
   }
 
-  private func objects(of id: [UInt8]) throws -> [ObjectID] {
+  func objects(of id: [UInt8]) throws -> [ObjectID] {
     try names.objects(below: id).map(\.objectID).sorted()
   }
 
@@ -211,7 +211,7 @@ struct ErasureScope: StateTable {
 
   /// Whether corrected files have moved the study. If staff have moved it, its removed files are
   /// those of its present patient.
-  private func isCorrected(_ study: Departure) throws -> Bool {
+  func isCorrected(_ study: Departure) throws -> Bool {
     try database.hasRow(
       """
       rows s CROSS JOIN rows o INDEXED BY rows_by_command

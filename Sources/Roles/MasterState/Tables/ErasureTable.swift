@@ -38,9 +38,12 @@ package struct ErasureTable: StateTable {
     if erase.endsRestore { try database.setMeta(Self.restoreKey, 0) }
     let ids = Set(erase.fileIDs.compactMap { FileID($0) }).sorted()
     let until = RunningTime(milliseconds: erase.removedUntilMilliseconds)
-    let copies = try ids.flatMap(fileTable.copies(of:)).filter {
+    var copies = try ids.flatMap(fileTable.copies(of:)).filter {
       try $0.file.isKept && fileTable.wasRemoved($0, before: until)
     }
+    let entries = try Set(copies.map(\.objectID)).compactMap(objectTable.entry(_:))
+    let unheld = Set(try expiring(entries).map(\.id))
+    copies.removeAll { !unheld.contains($0.objectID) }
     let event = AuditEvent(
       action: "erased", files: Set(copies.map(\.file.fileID)).inOrder,
       detail: "the removal can no longer be undone")
@@ -53,7 +56,7 @@ package struct ErasureTable: StateTable {
   private func advance(_ scope: ErasureScope) throws -> Applied {
     let order = scope.order
     let isFirst = try !database.hasRow("erasures WHERE number = ?", [Self.value(order)])
-    if isFirst, !scope.isRepeated, try scope.hasChangedPatient() {
+    if isFirst, !scope.isRepeated, try scope.isRefused() {
       try noteVoid(order)
       return Applied(outcome: LogOutcome())
     }
@@ -114,6 +117,13 @@ package struct ErasureTable: StateTable {
   private func complete(_ order: ErasureOrder) throws {
     try database.query(
       "INSERT INTO orders VALUES (?, ?)", [Self.value(order), .blob(order.encoded())])
+  }
+
+  /// Whether the latest order that has found something needs further steps.
+  func isUnderWay() throws -> Bool {
+    try database.hasRow(
+      "(SELECT max(number) latest FROM erasures) WHERE latest IS NOT NULL"
+        + " AND NOT EXISTS (SELECT 1 FROM orders WHERE number = latest)", [])
   }
 
   /// Completes an order without any effect, so that nothing repeats it.

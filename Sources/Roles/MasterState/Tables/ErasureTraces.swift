@@ -85,9 +85,7 @@ extension ErasureScope {
         .text(order.site), .number(KeyKind.image.rawValue),
         .text(KeyName.image(CollectionName(site: order.site, stated: "")).scope),
       ])
-    for site in try database.all(
-      "SELECT DISTINCT site FROM key_usage ORDER BY site", [], { $0.text(0) })
-    {
+    for site in try sitesWithKeys() {
       let takesAll = keepsNames && (site == order.site || hasShared)
       let changed = try database.all(
         "SELECT kind, id FROM rows WHERE site = ? AND kind = ? GROUP BY id"

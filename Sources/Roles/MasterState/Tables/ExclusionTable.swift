@@ -94,14 +94,13 @@ package struct ExclusionTable: StateTable {
       }
   }
 
-  /// Writes the objections that a restore has missed, unless the state has later versions.
+  /// Writes the objections and holds that a restore has missed, unless the state has later
+  /// versions.
   func keep(objections: CommitRows, at time: Timestamp) throws -> Applied {
     let rows = rowTable(of: objections.site)
     var changed: Set<ObjectID> = []
     for row in objections.commit?.rows ?? []
-    where try row.kind == .consent && row.stated.withheld && row.version < 1 << 30
-      && row.version > rows.version(of: row.name)
-    {
+    where try row.protects && row.version < 1 << 30 && row.version > rows.version(of: row.name) {
       try rows.write(row, at: time)
       changed.formUnion(try nameTable(of: objections.site).objects(below: row.id).map(\.objectID))
     }

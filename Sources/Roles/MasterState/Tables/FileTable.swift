@@ -142,14 +142,27 @@ package struct FileTable: StateTable {
       """, [.id(copy.objectID), .number(copy.file.number), .number(time.milliseconds)])
   }
 
-  /// Returns the ids of up to `limit` files that were removed before `time` and can still be
-  /// restored. `time` is no date, but the total time for which the cluster has had a leader.
+  /// Returns the ids of up to `limit` files that were removed before `time`, can still be restored,
+  /// and are under no hold. `time` is no date, but the total time for which the cluster has had a
+  /// leader.
   package func removedFiles(until time: RunningTime, limit: Int) throws -> [FileID] {
-    try database.all(
-      "SELECT object, number FROM removals WHERE NOT gone AND removed_after < ? LIMIT ?",
-      [.number(time.milliseconds), .number(limit)]
-    ) { (object: $0.integer(0), number: UInt32($0.integer(1))) }
-    .flatMap { try names(of: [$0.number], in: $0.object).compactMap { FileID($0.fileID) } }
+    let expired = "WHERE NOT gone AND removed_after < ?"
+    let until = DatabaseValue.number(time.milliseconds)
+    let isAnyHeld = try sitesWithKeys().contains { try !holdTable(of: $0).isEmpty }
+    // Held files stay at the front, so they must not use up the limit.
+    let entries = try objectTable.entries(
+      from: "objects o WHERE number IN"
+        + " (SELECT object FROM removals INDEXED BY removals_by_age \(expired) LIMIT ?)",
+      [until, .number(isAnyHeld ? -1 : limit)])
+    var ids: [FileID] = []
+    for entry in try expiring(entries, limit: limit) where ids.count < limit {
+      let numbers = try database.all(
+        "SELECT number FROM removals \(expired) AND object = ? LIMIT ?",
+        [until, .integer(entry.number), .number(limit - ids.count)]
+      ) { UInt32($0.integer(0)) }
+      ids += try names(of: Set(numbers), in: entry.number).compactMap { FileID($0.fileID) }
+    }
+    return ids
   }
 
   /// Returns the files that a new version of an object's row would remove or restore, in their
