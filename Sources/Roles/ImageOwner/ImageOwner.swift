@@ -216,6 +216,9 @@ public final class ImageOwner: Sendable {
     router.streaming(ImageOwnerMethods.review) { [self] call in
       try await admitted(call.context) { try await ReviewCall.answer(call, at: self) }
     }
+    router.streaming(ImageOwnerMethods.retention) { [self] call in
+      try await admitted(call.context) { try await RetentionCall.answer(call, at: self) }
+    }
     router.streaming(ImageOwnerMethods.history) { [self] call in
       try await admitted(call.context) { try await HistoryReport.answer(call, at: self) }
     }

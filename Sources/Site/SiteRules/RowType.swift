@@ -74,6 +74,7 @@ public struct RowType: Sendable {
     FormsRenewed.rowType,
     TrainingRecord.rowType,
     ReportPart.rowType, ReportsExamined.rowType, WaitingPart.rowType,
+    LegalHold.rowType, RetentionRule.rowType, DateAnchor.rowType,
   ]
 
   /// Returns the type of a row, or nil if the row is not typed, or is of a later version.

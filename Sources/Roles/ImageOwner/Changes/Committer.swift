@@ -66,6 +66,7 @@ struct Committer: Sendable {
   func commit(_ draft: Draft) async throws -> UInt32 {
     draft.outdateDerivedRows()
     draft.holdRestoredFiles()
+    try await draft.extendHolds()
     try await DiagnosisSharing(draft: draft).settleChanges()
     let rows = draft.changes.map { $0.next(by: command) }
     let conditions = draft.conditions(besides: rows)
@@ -92,6 +93,7 @@ struct Committer: Sendable {
   /// of the object's shadows in bytes.
   func commit(_ draft: Draft, with object: SealedObject) async throws -> UInt64 {
     draft.outdateDerivedRows()
+    try await draft.extendHolds(storing: object.record)
     try await DiagnosisSharing(draft: draft).settleChanges()
     let rows = draft.changes.map { $0.next(by: command) }
     var shadowBytes: UInt64 = 0
@@ -157,6 +159,8 @@ struct Committer: Sendable {
         "\(command.person) may remove or replace \(budget) files a day (removals_per_day)"
       try await owner.alarms.noteRefusal(problem, of: command)
       throw RPCError(.tooManyRemovals, problem)
+    } catch let refusal as RPCError where refusal.reason == .underHold {
+      throw await draft.explaining(refusal, of: rows)
     }
   }
 

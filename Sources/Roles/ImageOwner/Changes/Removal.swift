@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
@@ -34,7 +35,7 @@ struct Removal {
       try await draft.load(removed.map(\.file.instanceToken), .samples)
     } else {
       resolutions = try await PersonCheck(draft: draft, purpose: .destruction)
-        .confirm(resolutions, of: request.targets)
+        .confirm(refusingHeld(resolutions), of: request.targets)
     }
     let outcomes = resolutions.map { resolution in
       TargetOutcome(resolution) { subjects, outcome in
@@ -48,6 +49,23 @@ struct Removal {
     let targets = request.restores ? [] : resolutions.flatMap { (try? $0.get()) ?? [] }
     try await TombstoneLedger(draft).record(of: targets)
     return outcomes
+  }
+
+  /// Refuses each target that has a held file, so that the others go on.
+  private func refusingHeld(_ resolutions: [TargetResolver.Resolution]) async throws
+    -> [TargetResolver.Resolution]
+  {
+    let subjects = resolutions.map { (try? $0.get()) ?? [] }
+    let holds = try await draft.holds(under: subjects.joined().map(\.bytes))
+    return zip(resolutions, subjects).map { resolution, own in
+      guard let subject = own.first(where: { holds[$0.bytes] != nil }),
+        let found = holds[subject.bytes]
+      else { return resolution }
+      draft.context.audit(detail: "refused by the hold \(found[0].id.shortID)")
+      let name =
+        subject.level == .patient ? "a study of this patient" : "this \(subject.level.name)"
+      return .failure(found.refusal(of: name))
+    }
   }
 
   private func isDone(_ subject: Subject) -> Bool {

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
@@ -24,6 +25,10 @@ struct UndoPlan {
   private var uploads: [RowName: Step] = [:]
   /// The removed files to restore, unless another copy has taken their place.
   private var returning: [(copy: FileCopy, step: Step)] = []
+  /// The holds over the selected objects, by their ids.
+  private var holds: [[UInt8]: [LegalHold]] = [:]
+  /// The held files that the undo would remove. They go only if a former copy takes their place.
+  private var held: [(copies: [FileCopy], change: HistoryReport.FileChange, step: Step)] = []
 
   static func answer(_ call: ServerCall<UndoRequest, HistoryReply>, at owner: ImageOwner)
     async throws
@@ -94,11 +99,19 @@ struct UndoPlan {
     try await draft.load(others.map(\.id), .samples)
     let replaced = others.flatMap { draft.found.copies($0.id) }.filter { !draft.wasVisible($0) }
     try await draft.load(replaced.map(\.file.instanceToken), .samples)
+    holds = try await draft.holds(
+      under: histories.map(\.present).filter { $0.kind == .object }.map(\.id))
     // Consent comes first, because it decides whether a series may be shared again.
     for history in histories.sorted(by: { $0.present.kind.rawValue < $1.present.kind.rawValue }) {
       try await revert(selected(history), of: history)
     }
     try await returnFiles()
+    for (copies, change, step) in held {
+      let staying = copies.filter(draft.isVisible)
+      guard let hold = staying.first.flatMap({ holds[$0.object.id.bytes]?.first }) else { continue }
+      report.add(
+        change, files: staying.count, of: step, Obstacle(text: "the \(hold.text) keeps them"))
+    }
     try await PatientRegister(draft).reviewUndo()
     return undoDays
   }
@@ -233,6 +246,8 @@ struct UndoPlan {
           let rule = Obstacle(
             text: "only the undo of its command removes a new series", isKept: true)
           report.add(change, files: numbers.count, of: step, rule)
+        } else if holds[object.id.bytes] != nil {
+          held.append((numbers.compactMap { files[$0] }, change, step))
         } else {
           let going = numbers.subtracting(removed)
           report.add(change, files: going.count, first: going.first.flatMap { files[$0] }, of: step)

@@ -114,9 +114,17 @@ struct PatientReports {
     if request.withoutStudies { return report }
     let byStudy = Dictionary(grouping: objects, by: \.lineage.study)
     report.studies = studies.map { describe($0, byStudy[$0.study] ?? [], of: record) }
+    let holds = try await draft.holds(under: report.studies.map(\.studyID))
+    for (at, study) in report.studies.enumerated() {
+      let own = holds[study.studyID] ?? []
+      report.studies[at].holdIDs = own.map(\.id)
+      report.holds += own.filter { !report.holds.contains($0) }
+    }
     if report.encodedByteCount > Self.studyBytes {
       report.studies = report.studies.map {
-        PatientStudy(studyID: $0.studyID, date: $0.date, counts: $0.counts, namedIDs: $0.namedIDs)
+        PatientStudy(
+          studyID: $0.studyID, date: $0.date, counts: $0.counts, namedIDs: $0.namedIDs,
+          holdIDs: $0.holdIDs)
       }
     }
     return report

@@ -48,6 +48,7 @@ extension PatientStudy {
       "description": .string(description), "accession": .string(accession),
       "modalities": JSONValue(modalities), "series": JSONValue(counts?.series ?? 0),
       "files": JSONValue(counts?.files ?? 0), "stated": .object((stated ?? PatientAlias()).json),
+      "hold_ids": JSONValue(holdIDs.map(\.hex)),
     ]
   }
 }
@@ -82,6 +83,7 @@ extension PatientReport {
       })
     json["different_from"] = JSONValue((record?.strangers ?? []).map(\.hex))
     json["withheld"] = .bool(withheld)
+    json["holds"] = .array(holds.map { .object($0.json) })
     json["studies"] = .array(studies.map { .object($0.json) })
     return json
   }

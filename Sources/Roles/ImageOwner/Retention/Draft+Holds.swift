@@ -1,0 +1,117 @@
+import Base
+import Cases
+import ImagePipeline
+import Messages
+import RPC
+import SiteRules
+
+/// Asks the masters about legal holds, and keeps them on what they cover
+/// (docs/design/retention.md#holds).
+extension Draft {
+  /// Returns the holds over the files under each of these ids, and loads their rows. Ids without
+  /// holds are omitted.
+  func holds(under names: some Sequence<[UInt8]>) async throws -> [[UInt8]: [LegalHold]] {
+    var found: [[UInt8]: [LegalHold]] = [:]
+    for part in Array(Set(names)).parts(of: RowLimits.targets) where keepsTypedRows {
+      found.merge(try await holds(LookupRequest(heldNames: part))) { $1 }
+    }
+    return found
+  }
+
+  /// Returns the holds for which masters would refuse the order.
+  func holds(against order: ErasureOrder) async throws -> [LegalHold] {
+    try await holds(LookupRequest(erasure: order))[[]] ?? []
+  }
+
+  private func holds(_ request: LookupRequest) async throws -> [[UInt8]: [LegalHold]] {
+    let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, context)
+    let rows = replies.flatMap(\.typedRows)
+    try add(rows, keys: await owner.keys.ring(opening: rows, at: owner.identity.site))
+    let pairs = replies.flatMap(\.holds).map { found in
+      (found.name, found.holdIDs.map { hold(in: RowName(.typed, $0)) })
+    }
+    return Dictionary(pairs) { $1 }
+  }
+
+  /// Returns the hold in a loaded row. A row that does not open holds all the same.
+  func hold(in name: RowName) -> LegalHold {
+    before(name).value()
+      ?? LegalHold(id: name.id, reason: "the reason cannot be read", placedBy: "an officer")
+  }
+
+  /// Returns the masters' refusal of a commit with the reasons of its holds.
+  func explaining(_ refusal: RPCError, of rows: [PlainRow]) async -> RPCError {
+    let objects = rows.filter { $0.name.kind == .object && !$0.facts.removed.isEmpty }
+    let found = (try? await holds(under: objects.map(\.name.id))) ?? [:]
+    return objects.lazy.compactMap { found[$0.name.id] }.first?.refusal(of: "a file to be removed")
+      ?? refusal
+  }
+
+  /// Extends the holds over files that get another patient, study or place, so that no merge, split,
+  /// move, correction or undo ends a hold.
+  ///
+  /// - Parameter record: the object that is stored with the draft.
+  func extendHolds(storing record: ObjectRecord? = nil) async throws {
+    guard keepsTypedRows, case let moves = moves(storing: record), !moves.isEmpty else { return }
+    let found = try await holds(under: moves.map(\.from))
+    var additions: [RowName: [(narrow: [UInt8], wide: [UInt8])]] = [:]
+    for move in moves {
+      let study = self[RowName(.study, move.study)].facts
+      let names = [move.to, move.study, study.parent] + study.consents
+      for name in (found[move.from] ?? []).map({ RowName(.typed, $0.id) })
+      where Set(self[name].facts.tokens).isDisjoint(with: names.map(Holds.token)) {
+        additions[name, default: []].append((move.to, study.parent))
+      }
+    }
+    for (name, added) in additions {
+      let choices = [added.map(\.narrow), added.map(\.wide)].map {
+        Set(self[name].facts.tokens + $0.map(Holds.token))
+      }
+      guard !damaged.contains(name),
+        let tokens = choices.first(where: { $0.count <= RowLimits.tokens })
+      else { throw [hold(in: name)].refusal(of: "a study that would leave it") }
+      self[name].facts.tokens = tokens.sorted { $0.lexicographicallyPrecedes($1) }
+    }
+  }
+
+  /// Returns where the draft takes stored files: the id that names them now, the id that will name
+  /// them, and their future study.
+  private func moves(storing record: ObjectRecord?) -> [(
+    from: [UInt8], to: [UInt8], study: [UInt8]
+  )] {
+    let series = record.map { self[RowName(.object, $0.objectID)].facts.parent }
+    let arriving = series.map { self[RowName(.series, $0)].facts.parent }
+    return changes.filter { $0.version > 0 }.compactMap { row in
+      let old = before(row.name).facts
+      let id = row.name.id
+      switch row.name.kind {
+      case .study:
+        let stays = old.parent == row.facts.parent
+        return stays && old.consents.allSatisfy(row.facts.consents.contains) ? nil : (id, id, id)
+      case .series: return old.parent == row.facts.parent ? nil : (id, id, row.facts.parent)
+      case .object:
+        // A correction may state another Study Instance UID.
+        guard let arriving, row.facts.removed.count > old.removed.count,
+          found.object(of: row.name)?.lineage.study.bytes != arriving
+        else { return nil }
+        return (id, arriving, arriving)
+      default: return nil
+      }
+    }
+  }
+
+  /// Loads the present rows of a type, and returns their names.
+  func loadRows(of type: RowType) async throws -> [RowName] {
+    var request = ReadRowsRequest(selection: .type(type.number))
+    var names: [RowName] = []
+    while true {
+      let rows = try await owner.rows.read(request, context).rows
+      try add(rows, keys: owner.keys.ring)
+      names += rows.map(\.name)
+      guard let last = rows.last, request.id.lexicographicallyPrecedes(last.id) else {
+        return names
+      }
+      request.id = last.id
+    }
+  }
+}

@@ -1,0 +1,175 @@
+import Base
+import Cases
+import ImagePipeline
+import Messages
+import RPC
+import SiteRules
+
+/// Applies the rules of retention to stored studies. It reads the masters' present records, and no
+/// file and no index.
+struct DueSurvey {
+  private let call: RetentionCall.Call
+  private let owner: ImageOwner
+  private let rules: [RetentionRule]
+  /// The sure date, as the number YYYYMMDD.
+  private let today: Int
+  private var byState: [RetentionState: UInt64] = [:]
+  private var byRule: [String: UInt64] = [:]
+
+  private static let subjectsAtOnce = 64
+  private static let studiesInReply = 250
+
+  static func answer(_ question: DueQuestion, _ call: RetentionCall.Call, in draft: Draft)
+    async throws
+  {
+    guard question.studyIDs.count <= DueList.maximumStudies,
+      question.studyIDs.allSatisfy({ Subject($0)?.level == .study })
+    else {
+      throw RPCError(.invalidArgument, "a call names at most \(DueList.maximumStudies) studies")
+    }
+    call.context.audit(detail: "listed what is due")
+    let clock = try await RetentionClock(in: draft)
+    var survey = DueSurvey(
+      call: call, owner: draft.owner, rules: try await draft.rules(),
+      today: RetentionPeriod.day(at: clock.sureTime))
+    if !question.studyIDs.isEmpty {
+      for part in question.studyIDs.compactMap({ Subject($0) }).parts(of: subjectsAtOnce) {
+        let studies = try await survey.judge(part)
+        try await survey.send(studies)
+      }
+    } else if !survey.rules.isEmpty {
+      try await survey.judgeSite(sendsAll: question.all)
+    }
+    var reply = clock.reply
+    reply.rules = survey.rules
+    reply.counts =
+      survey.byState.map { RetentionCount(state: $0.key, studies: $0.value) }
+      + survey.byRule.map { RetentionCount(rule: $0.key, studies: $0.value) }
+    try await call.send(reply)
+  }
+
+  private mutating func judgeSite(sendsAll: Bool) async throws {
+    // No row has this mark, so the masters list all patients.
+    let everybody = UnmarkedSubjects(level: .patient, token: DateAnchor.rowType.mark(ofVersion: 0))
+    var request = ReadRowsRequest(selection: .unmarked(everybody))
+    var due: [StudyRetention] = []
+    repeat {
+      let replies = try await owner.rows.collect(MasterCloudMethods.readRows, request, call.context)
+      let patients = replies.flatMap(\.subjectIDs).compactMap { Subject($0) }
+      for part in patients.parts(of: Self.subjectsAtOnce) {
+        let studies = try await judge(part)
+        if sendsAll { try await send(studies) } else { due += studies.filter { $0.state == .due } }
+      }
+      // A study that changes its patient meanwhile may come twice.
+      var seen: Set<[UInt8]> = []
+      due = Array(
+        due.filter { seen.insert($0.studyID).inserted }.sorted {
+          $0.keepUntil == $1.keepUntil
+            ? $0.studyID.lexicographicallyPrecedes($1.studyID) : $0.keepUntil < $1.keepUntil
+        }.prefix(DueList.maximumStudies))
+      let next = replies.last?.next ?? []
+      request.id = request.id.lexicographicallyPrecedes(next) ? next : []
+    } while !request.id.isEmpty
+    try await send(due)
+  }
+
+  private func send(_ studies: [StudyRetention]) async throws {
+    for part in studies.parts(of: Self.studiesInReply) {
+      call.context.audit(files: part.map(\.studyID))
+      try await call.send(RetentionReply(studies: part))
+    }
+  }
+
+  /// Returns the verdicts on the studies of these patients, or on these studies, and counts them.
+  /// A study whose files are all removed expires by itself, and is left out.
+  private mutating func judge(_ subjects: [Subject]) async throws -> [StudyRetention] {
+    let draft = try Draft(at: owner, call.context)
+    try await draft.load(subjects.map(\.bytes), .objects)
+    let register = PatientRegister(draft)
+    let objects = subjects.flatMap(draft.found.objects(of:))
+    try await register.load(
+      Set(objects.map(\.lineage.patient)).flatMap { register[$0]?.doubtedPatients ?? [] })
+    var studies: [StudyRetention] = []
+    for own in Dictionary(grouping: objects, by: \.lineage.study).sorted(by: { $0.key < $1.key })
+      .map(\.value) where own.contains(where: { $0.view?.visibleFiles != 0 })
+    {
+      studies.append(judge(own, register))
+    }
+    let holds = try await draft.holds(under: studies.filter { $0.state == .due }.map(\.studyID))
+    for at in studies.indices {
+      if let hold = holds[studies[at].studyID]?.first {
+        studies[at].state = .held
+        studies[at].remark = hold.text
+      }
+      // Officers must see whom an erasure takes, but must not search for people.
+      if studies[at].state != .due { studies[at].patient = "" }
+      byState[studies[at].state, default: 0] += 1
+    }
+    return studies
+  }
+
+  /// Returns the verdict on the study that has these objects, without regard to holds.
+  private mutating func judge(_ objects: [FoundObject], _ register: PatientRegister)
+    -> StudyRetention
+  {
+    let lineage = objects[0].lineage
+    let views = objects.compactMap(\.view)
+    let record = register[lineage.patient] ?? PatientRecord()
+    var study = RetentionPeriod.Study(
+      parts: views.map {
+        .init(
+          $0.summary.common?.dicom ?? DicomAttributes(), labels: $0.labels(),
+          namesFormerPatient: $0.namesFormerPatient(by: nil))
+      })
+    study.otherLabels = views.flatMap { $0.rows.values.flatMap(\.content.labels) }
+    study.birthDates = record.confirmed.map(\.birthDate)
+    study.possibleBirthDates = record.doubtedPatients.flatMap { register[$0]?.confirmed ?? [] }
+      .map(\.birthDate)
+    let period = RetentionPeriod(of: study, under: rules)
+    for name in period.rules { byRule[name, default: 0] += 1 }
+
+    var verdict = describe(objects, study.parts.map(\.dicom))
+    verdict.patient = (record.confirmed.first ?? PatientAlias(statedIn: objects[0].common)).text
+    verdict.state = .inDoubt
+    if views.count < objects.count || views.contains(where: { $0.flaw != nil }) {
+      verdict.remark = "one of its records cannot be read"
+      return verdict
+    }
+    if register.survivor(of: lineage.patient) != lineage.patient {
+      verdict.remark = "its patient is being merged"
+      return verdict
+    }
+    switch period.end {
+    case .day(let last, let rule):
+      verdict.state = today > last ? .due : .kept
+      verdict.keepUntil = RetentionPeriod.text(last)
+      verdict.rule = rule
+    case .never(let rule):
+      verdict.state = .kept
+      verdict.rule = rule
+      verdict.remark = "it is kept for ever"
+    case .noRule(let cause):
+      verdict.state = .noRule
+      verdict.remark = cause
+    case .inDoubt(let cause): verdict.remark = cause
+    }
+    return verdict
+  }
+
+  private func describe(_ objects: [FoundObject], _ stated: [DicomAttributes]) -> StudyRetention {
+    let lineage = objects[0].lineage
+    let visible = objects.reduce(0) { $0 + ($1.view?.visibleFiles ?? 0) }
+    let kept = objects.reduce(0) {
+      $0 + Int($1.record.fileCount) - $1.record.files.count(where: \.isGone)
+    }
+    let date = stated.compactMap { RetentionPeriod.number($0.studyDate) }.max()
+    return StudyRetention(
+      studyID: lineage.study.bytes, patientID: lineage.patient.bytes,
+      date: date.map(RetentionPeriod.text) ?? "",
+      modalities: Array(Set(stated.map(\.modality)).subtracting([""]).sorted().prefix(8)),
+      files: UInt64(visible),
+      storedAtMilliseconds: objects.map(\.record.storedAtMilliseconds).max() ?? 0,
+      mark: DueList.mark(
+        study: lineage.study.bytes, patient: lineage.patient.bytes, visible: visible, kept: kept))
+  }
+}

@@ -1,0 +1,27 @@
+import Base
+import Messages
+import RPC
+
+/// Rules of retention, legal holds, and the growth of the archive (docs/operate/retention.md).
+extension Site {
+  /// Asks or tells the owner, and returns all parts of the answer as one.
+  package func retention(_ act: RetentionRequest.Act) async throws -> RetentionReply {
+    var seconds = 600
+    // The owner reads the records of all studies.
+    if case .due = act { seconds = CallTimeouts.longestSeconds }
+    let parts = try await replies(
+      to: ImageOwnerMethods.retention, RetentionRequest(command: command.bytes, act: act),
+      seconds: seconds)
+    guard var whole = parts.last else {
+      throw RPCError(.internalError, "the owner's daemon has given no answer")
+    }
+    whole.holds = parts.flatMap(\.holds)
+    whole.studies = parts.flatMap(\.studies)
+    return whole
+  }
+
+  /// Returns what the site has stored in the last 12 months.
+  package func growth() async throws -> GrowthReply {
+    try await call(ImageUserMethods.getGrowth, Empty(), seconds: 5)
+  }
+}
