@@ -35,6 +35,7 @@ struct AdminCommand: AsyncParsableCommand {
         name: "Trust",
         subcommands: [
           MemberCommand.self, DecisionCommand.self, KeysCommand.self, ErasureCommand.self,
+          RetentionCommand.self, HoldCommand.self,
           AuditCommand.self, WebCommand.self, EmergencyCommand.self,
         ]),
       CommandGroup(

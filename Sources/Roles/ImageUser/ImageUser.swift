@@ -49,6 +49,7 @@ public final class ImageUser: Sendable {
   let opener: ObjectOpener
   private let valueRows: [ValueRows]
   private let headKeeper = HeadKeeper()
+  private let growth = Growth()
   let link: MasterLink
   let cache: ObjectCache
   let watch: ChangeWatch
@@ -215,6 +216,7 @@ public final class ImageUser: Sendable {
     arrivals.start(on: workers, at: self)
     damage.start(on: workers)
     opener.start(on: workers)
+    growth.start(on: workers, with: index)
     models.encoder?.watch(on: workers)
     workers.start(Worker("lists", every: .seconds(45), after: .seconds(45), priority: .utility)) {
       try await self.openValueRows()
@@ -375,6 +377,7 @@ public final class ImageUser: Sendable {
       let own = await ownStatus(context)
       return await SiteHealthReply(cluster: cluster, user: own, daemons: daemons)
     }
+    router.unary(ImageUserMethods.getGrowth) { [self] _, _ in try await growth.reply(from: index) }
     router.unary(ImageUserMethods.userStatus) { [self] in await ownStatus($1) }
   }
 

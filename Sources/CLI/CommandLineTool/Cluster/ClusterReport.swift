@@ -18,6 +18,8 @@ struct ClusterReport: Sendable {
   var keys: ListKeysReply?
   /// The register of daemons, with their last reports.
   var register: ProgressReply?
+  /// What the person's site has stored, if a user's daemon has answered.
+  var growth: GrowthReply?
 
   var isHealthy: Bool { works && alarms.isEmpty && sheetHolders.isEmpty }
   /// The key control entities that still have the recovery sheet, which opens all files.
@@ -113,6 +115,7 @@ struct ClusterReport: Sendable {
       output.print(Self.slaveTable(state.slaves))
       output.print()
       output.print(Self.summary(of: state))
+      ForecastReport(report: self).print(to: output)
       for slave in state.slaves where slave.reachable {
         guard let bucket = slave.bucket else { continue }
         let line = printable("\(slave.node): \(bucket.text)")
@@ -198,13 +201,13 @@ struct ClusterReport: Sendable {
   static func slaveTable(_ slaves: [SlaveHealth]) -> Table {
     var table = Table([
       .init("slave"), .init("address"), .init("state"), .init("shadows", .right),
-      .init("stored", .right), .init("free", .right), .init("last full scrub"),
+      .init("stored", .right), .init("free", .right), .init("full on"), .init("last full scrub"),
       .init("remark", isCut: true),
     ])
     for slave in slaves {
       table.add([
         slave.node, slave.address, slave.stateName, "\(slave.shadows)",
-        Units.bytes(slave.storedBytes), Units.bytes(slave.freeBytes),
+        Units.bytes(slave.storedBytes), Units.bytes(slave.freeBytes), ForecastReport.day(of: slave),
         Units.time(milliseconds: slave.lastFullScrubMilliseconds), slave.message,
       ])
     }
@@ -268,6 +271,7 @@ struct ClusterReport: Sendable {
       line["problem"] = .string(slaves.first { $0.node == slave.node }?.problem ?? "")
       output.emit(line)
     }
+    ForecastReport(report: self).emit(to: output)
     var line = state.map { JSONObject("cluster", of: $0) } ?? ["type": "cluster"]
     line["cluster"] = .string(cluster)
     line["node"] = nil

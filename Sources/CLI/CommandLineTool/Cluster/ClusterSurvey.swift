@@ -79,6 +79,13 @@ enum ClusterSurvey {
     return report
   }
 
+  /// Asks a user's daemon that reaches the masters what its site has stored.
+  static func growth(of report: ClusterReport, _ cluster: ClusterConnection) async -> GrowthReply? {
+    let user = report.daemons.first { $0.role == .imageUser && $0.status?.master.isEmpty == false }
+    return try? await user?.channel?.unary(
+      ImageUserMethods.getGrowth, Empty(), CallOptions(timeout: .seconds(3)))
+  }
+
   /// Returns the cluster's state, and fetches it again if a suspected slave is silent. The leader
   /// tolerates two missed answers of a slave, and each status call makes it ask the slave again.
   private static func confirmedState(

@@ -16,7 +16,7 @@ struct StatusCommand: ClusterCommand {
       when all bytes were read. The cluster is healthy if all registered daemons work, no alarm is \
       open, no key and no shadow of any file is known to be missing, no gateway keeps a refused \
       file, and the recovery sheet has left the server. The admin of a site sees its daemons, the \
-      slaves and the files.
+      slaves and the files. The day on which a slave will be full follows from the last 30 days.
 
       EXAMPLE
         sfmedir status
@@ -36,7 +36,8 @@ struct StatusCommand: ClusterCommand {
       a line {"type":"slave"} for each slave with state (ok, full, bad shadows, \
       distrusted, read-only, draining, drained, unreachable, wrong store, given up, lost), \
       problem, \
-      \(SlaveHealth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
+      \(SlaveHealth.keys); a line {"type":"growth"} for each of the last 12 months and each \
+      modality with \(MonthGrowth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
       files, removed_files, file_bytes, shadows, pending_uploads, pending_deletions, \
       applied_index, level, upgrade_unfinished, upgrade_awaits, repair \
       {\(RepairStatus.keys)}, missing_keys, journal {\(JournalStatus.keys)}, \
@@ -80,7 +81,7 @@ struct StatusCommand: ClusterCommand {
         }
         if !cluster.person.roles.contains(.operator) { try cluster.require(.admin) }
         if cluster.configuration.learnedRoles.isEmpty { open = cluster }
-        let report = await ClusterSurvey.gather(
+        var report = await ClusterSurvey.gather(
           cluster, timeout: connection.timeouts.small, isHasty: connection.timeout == nil)
         try Self.checkIsAdmitted(cluster.person, report)
         if report.works, commitIndex == nil { commitIndex = report.newestCommitIndex }
@@ -95,6 +96,7 @@ struct StatusCommand: ClusterCommand {
           if workers {
             printWorkers(report, output)
           } else {
+            report.growth = await ClusterSurvey.growth(of: report, cluster)
             report.print(to: output)
           }
           return report.isHealthy ? .success : .someFailed

@@ -3,6 +3,7 @@ import Base
 import Cases
 import ClusterClient
 import Messages
+import RPC
 import SiteClient
 import Terminal
 
@@ -79,6 +80,7 @@ struct ExportCommand: ClusterCommand {
       } else {
         output.remark("the export lacks the erasures; upgrade all daemons, and export again")
       }
+      try await warnOfRetention(at: site, output)
       export = Export(ofSite: files)
     } else {
       export = try await plan(cohort?.ids, at: site, output)
@@ -105,6 +107,20 @@ struct ExportCommand: ClusterCommand {
     let status = ListCommand.reportProblems(of: sink.flawed, output)
     report(export, sink, failed: failed, output)
     return failures.isEmpty ? status : .someFailed
+  }
+
+  /// Says that holds and rules stay here. Only the officers of another cluster can set them there.
+  private func warnOfRetention(at site: Site, _ output: Output) async throws {
+    do {
+      let holds = try await site.retention(.listHolds(Empty())).holds.count
+      let rules = try await site.retention(.listRules(Empty())).rules.count
+      guard holds + rules > 0 else { return }
+      output.remark(
+        "the export lacks \(Units.count(holds, "legal hold")) and \(Units.count(rules, "rule")) of"
+          + " retention; 'sfmedir admin hold' and 'sfmedir admin retention' list them")
+    } catch let error as RPCError where [.unimplemented, .permissionDenied].contains(error.code) {
+      // An owner of level 1 knows neither.
+    }
   }
 
   private static func failure(ofGone id: [UInt8]) -> CommandFailure {

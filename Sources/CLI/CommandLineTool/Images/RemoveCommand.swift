@@ -15,7 +15,7 @@ struct RemoveCommand: ClusterCommand {
       whole ids. Slaves destroy the last byte after their own undo_days. Erased files and an \
       erased patient's earlier studies cannot be stored again, until officers lift the erasure. If \
       an id may belong to several people, nothing is removed or erased; give the \
-      ids of one person's studies then.
+      ids of one person's studies then. A legal hold refuses both, and gives its reason.
 
       EXAMPLE
         sfmedir rm ef3a5c81d2e1
@@ -32,8 +32,8 @@ struct RemoveCommand: ClusterCommand {
       ids.
 
       Exit codes: 0 all done; 1 some were not found or failed; 65 an id may belong to several \
-      people; 66 the only id was not found; 69 or 75 no owner or no leader replied to the first \
-      call; 75 signatures are missing.
+      people, or is held; 66 the only id was not found; 69 or 75 no owner or no leader replied to \
+      the first call; 75 signatures are missing.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -86,6 +86,13 @@ struct RemoveCommand: ClusterCommand {
       : try await subjects(in: calls.cluster, output).orders
     for request in requests where !request.subjectIDs.isEmpty {
       try await PatientSheet(output: output).printErasure(of: request.subjectIDs, in: calls.cluster)
+      try await calls.cluster.refuseHeld(request)
+    }
+    if wholeSite == calls.cluster.person.site {
+      // The key control entity refuses too, so a site without an owner can be erased.
+      do { try await calls.cluster.refuseHeld(requests[0]) } catch {
+        if (error as? CommandFailure)?.reason == .underHold { throw error }
+      }
     }
     if !targets.isEmpty { try confirmation.ask("order this erasure", output) }
     if requests.count > 1 {

@@ -29,9 +29,10 @@ struct PatientSheet {
       }
       notes += record.strangers.map { "is not \($0.shortID)" }
     }
+    notes += report.holds.map(\.text)
     var table = Table([
       .init("study"), .init("date"), .init("modality"), .init("accession"), .init("files", .right),
-      .init("description"), .init("its files state"), .init(column?.title ?? ""),
+      .init("description"), .init("its files state"), .init("hold"), .init(column?.title ?? ""),
     ])
     for study in report.studies {
       var stated = study.stated ?? report.presentAlias
@@ -41,7 +42,7 @@ struct PatientSheet {
         study.studyID.shortID, study.shownDate, study.modalities.joined(separator: " "),
         study.accession, files == 0 ? "removed" : "\(files)", study.description,
         stated.text == report.presentAlias.text ? "" : study.stated?.text ?? "",
-        column?.text(study) ?? "",
+        study.holdIDs.map(\.shortID).joined(separator: " "), column?.text(study) ?? "",
       ])
     }
     let studies = report.studies.isEmpty ? ["no study"] : table.withoutEmptyColumns.lines()

@@ -23,7 +23,8 @@ struct DecisionCommand: ClusterCommand {
 
       JSON: a line {"type":"decision"} for each open decision, or for the signed one, with id, \
       statement, requested_by, signed_by, needed, complete, expires_at_milliseconds. Before a \
-      signed erasure: the lines of its patients, as in 'sfmedir rm'.
+      signed erasure: the lines of its patients, as in 'sfmedir rm', or those of its studies, as \
+      in 'sfmedir admin retention'.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -63,8 +64,14 @@ struct DecisionCommand: ClusterCommand {
     let decision = try await calls.decision(id)
     if let (site, ids) = decision.erasure {
       let sheet = PatientSheet(output: output)
-      if site == calls.cluster.person.site {
+      if site == calls.cluster.person.site,
+        let code = decision.dueDigest.flatMap({ IDPrefix($0.hex) })
+      {
+        try await RetentionSheet(output: output).printErasure(
+          of: ids, listedAs: code, in: calls.cluster)
+      } else if site == calls.cluster.person.site {
         try await sheet.printErasure(of: ids, in: calls.cluster)
+        try await calls.cluster.refuseHeld(ErasureOrder(subjectIDs: ids))
       } else {
         sheet.warn("only the officers of the site \(site) see its patients")
       }

@@ -112,8 +112,9 @@ extension Erasure {
     let order = order ?? ErasureOrder()
     if isVoid, isNew {
       throw CommandFailure(
-        .temporary, "nothing was erased, because the patient has just got or lost a study",
-        advice: "repeat the command, and check whom it shows")
+        .temporary,
+        "nothing was erased, because a patient or a study has just changed, or has got a legal hold",
+        advice: "repeat the command, and check what it shows")
     }
     let text =
       isVoid

@@ -12,6 +12,7 @@ struct HealthRoutes {
 
   func describe() async throws -> HTTPResponse {
     _ = try context.parameters([])
+    async let growth = try? context.site.growth()
     let reply = try await context.site.health()
     let nodes = reply.daemons?.nodes ?? []
     let user = reply.user ?? NodeStatusReply()
@@ -48,7 +49,19 @@ struct HealthRoutes {
       "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
       "pixel_limitation": .string(pixels.takesSynthetic ? "" : pixels.limitation),
       "loss_alarms_at": JSONValue(reply.daemons?.holding ?? []),
+      "growth": Self.json(await growth ?? GrowthReply()),
     ])
+  }
+
+  private static func json(_ growth: GrowthReply) -> JSONValue {
+    if growth.countedAtMilliseconds == 0 { return .null }
+    let months = growth.months.map { part -> JSONObject in
+      [
+        "month": .string(part.month), "modality": .string(part.modality),
+        "files": JSONValue(part.files), "bytes": JSONValue(part.bytes),
+      ]
+    }
+    return .object(["counted_at": .time(growth.countedAtMilliseconds), "months": .list(months)])
   }
 
   private func users(_ user: NodeStatusReply, _ nodes: [NodeProgress]) -> [ArchiveHealth.Daemon] {
@@ -77,6 +90,8 @@ struct HealthRoutes {
     [
       "node": .string(slave.node), "state": .string(slave.stateName), "well": .bool(slave.isWell),
       "stored_bytes": JSONValue(slave.storedBytes), "free_bytes": JSONValue(slave.freeBytes),
+      "growth_bytes_per_day": JSONValue(slave.growthBytesPerDay),
+      "full_at": slave.fullAtMilliseconds == 0 ? .null : .time(slave.fullAtMilliseconds),
       "backlog_bytes": JSONValue(slave.bucket?.backlogBytes ?? 0),
       "unlocked_bytes": JSONValue(slave.bucket?.unlockedBytes ?? 0),
       "lock_problem": .string(slave.reachable ? slave.bucket?.lockProblem ?? "" : ""),

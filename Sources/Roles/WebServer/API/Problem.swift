@@ -51,6 +51,8 @@ struct Problem: Error, Equatable {
       self.init(406, text, advice: "Accept transfer-syntax=*.")
     case _ where error.reason == .quotaExceeded:
       self.init(409, text, advice: "Tell your administrator.")
+    case _ where error.reason == .underHold:
+      self.init(409, text, advice: "Only an officer can release the hold.")
     case .notFound where error.reason == .noSuchQuery:
       self.init(404, text, advice: "Drop the file on the page again.")
     case .notFound where error.reason == .notStored:
