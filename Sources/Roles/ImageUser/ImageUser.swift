@@ -52,6 +52,7 @@ public final class ImageUser: Sendable {
   private let headKeeper = HeadKeeper()
   /// The search by meaning, or nil without a sentence model.
   let meanings: MeaningIndex?
+  private let growth = Growth()
   let link: MasterLink
   let cache: ObjectCache
   let watch: ChangeWatch
@@ -222,6 +223,7 @@ public final class ImageUser: Sendable {
     startEmbeddingReports(on: workers)
     damage.start(on: workers)
     opener.start(on: workers)
+    growth.start(on: workers, with: index)
     models.encoder?.watch(on: workers)
     workers.start(Worker("lists", every: .seconds(45), after: .seconds(45), priority: .utility)) {
       try await self.openValueRows()
@@ -382,6 +384,7 @@ public final class ImageUser: Sendable {
       let own = await ownStatus(context)
       return await SiteHealthReply(cluster: cluster, user: own, daemons: daemons)
     }
+    router.unary(ImageUserMethods.getGrowth) { [self] _, _ in try await growth.reply(from: index) }
     router.unary(ImageUserMethods.userStatus) { [self] in await ownStatus($1) }
   }
 
