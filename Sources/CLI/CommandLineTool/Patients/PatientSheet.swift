@@ -82,7 +82,11 @@ struct PatientSheet {
         + " answers at your site"
       throw failure
     }
-    if shares.isEmpty { return warn("nothing with these ids is stored at your site") }
+    if shares.isEmpty {
+      return warn(
+        "nothing with these ids is stored at your site, so other studies of these patients are not"
+          + " kept out")
+    }
     output.print("The erasure takes these studies for good, with removed and replaced copies:\n")
     for share in shares {
       output.emit(JSONObject(type: "erased_patient", share.json))

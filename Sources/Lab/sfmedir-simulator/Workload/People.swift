@@ -29,6 +29,8 @@ struct People {
     /// The number of corrections so far.
     var version = 0
     var state = State.stored
+    /// Whether the archive no longer had the study's Patient ID when its person was erased.
+    var wasForgotten = false
     /// The archive's id of the patient, as last listed. It is empty until then.
     var patientID = ""
 

@@ -65,7 +65,7 @@ final class Registrar: @unchecked Sendable {
     trace.count("people: repetition")
     let study = people.studies[number]
     let version = Random.number(0...max(0, study.version - 1))
-    switch study.state {
+    switch study.wasForgotten ? .removed : study.state {
     case .stored: await doors.send(study.file(version: version), through: door ?? anyDoor)
     case .removed: await doors.send(study.file(version: study.version), through: .gateway)
     case .erased:
@@ -119,7 +119,13 @@ final class Registrar: @unchecked Sendable {
       throw NotYet("\(outcome)")
     }
     await racing
-    for study in people.studies(of: person) { people.studies[study.number].state = .erased }
+    // Without undo days, the archive forgets a Patient ID with its last study.
+    let own = people.studies(of: person)
+    let known = own.filter { $0.state == .stored || cluster.layout.undoDays > 0 }.map(\.patient)
+    for study in own {
+      people.studies[study.number].state = .erased
+      people.studies[study.number].wasForgotten = !known.contains(study.patient)
+    }
     people.persons[person] = People.Person(number: person, isErased: true)
     await sendAgain(Random.element(people.studies.filter { $0.person == person })!.number)
   }
