@@ -79,6 +79,15 @@ struct MirrorCalendar: Sendable {
     if range == nil, days[nil] == nil { days[nil] = MirrorDay(isCompared: true, isComplete: true) }
   }
 
+  /// Marks the days with studies as incomplete, or else the last one.
+  mutating func fail(_ range: ClosedRange<Int>) {
+    let known = studies.keys.filter(range.contains)
+    for day in known.isEmpty ? [range.upperBound] : known {
+      days[day, default: MirrorDay(date: Self.date(day))].isCompared = true
+      days[day]?.isComplete = false
+    }
+  }
+
   /// Returns the counts and the calendar.
   func status() -> MirrorStatus {
     var status = MirrorStatus(

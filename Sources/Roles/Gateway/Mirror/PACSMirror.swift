@@ -73,8 +73,10 @@ final class PACSMirror: Sendable {
     // Without the file, the mirror compares everything again, and fetches nothing twice.
     let stored = try? MirrorProgress(decoding: disk.read(path, maximumBytes: 16 << 20))
     let now = Runtime.clock.wallMilliseconds()
-    state = Locked(
-      State(calendar: MirrorCalendar(stored ?? MirrorProgress(beganAtMilliseconds: now))))
+    let calendar = MirrorCalendar(stored ?? MirrorProgress(beganAtMilliseconds: now))
+    // Only a new attempt shows why these days are incomplete.
+    let retries = calendar.incompleteDays.compactMap { $0 }.sorted()
+    state = Locked(State(calendar: calendar, retries: retries))
     show()
   }
 
@@ -129,7 +131,15 @@ final class PACSMirror: Sendable {
         }
       case .days(let days):
         let recent = Self.recent(at: Runtime.clock.wallMilliseconds())
-        if !recent.contains(days.upperBound) { try await compare(days, isDue: isDue) }
+        do {
+          if !recent.contains(days.upperBound) { try await compare(days, isDue: isDue) }
+        } catch {
+          // Days on which a working PACS always fails must not keep the round from the others.
+          guard RemotePACS.isFaultOfAnswer(error), !Task.isCancelled,
+            state.withLock({ $0.problems[.past]?.count ?? 0 >= 3 })
+          else { throw error }
+          state.withLock { $0.calendar.fail(days) }
+        }
         try await change { $0.calendar.reachedDay = days.lowerBound }
       case .undated:
         try await compareUndated(round: round, isDue: isDue(0))
@@ -143,6 +153,7 @@ final class PACSMirror: Sendable {
 
   private func nextStep(_ state: inout State) -> Step? {
     guard state.calendar.progress.isCounted else { return .count }
+    if let day = state.retries.popLast() { return .retry(day) }
     let now = Instant.now
     let recent = Self.recent(at: Runtime.clock.wallMilliseconds())
     if let reached = state.calendar.reachedDay ?? (now >= state.nextRound ? Int.max : nil) {
@@ -156,7 +167,7 @@ final class PACSMirror: Sendable {
       let all = (first...last).divided(by: state.calendar.studies, atMost: Comparison.studiesInPart)
       return all.last.map(Step.days)
     }
-    if state.retries.isEmpty, now >= state.retry.time {
+    if now >= state.retry.time {
       state.retries = state.calendar.incompleteDays.filter { $0.map(recent.contains) != true }
         .sorted { $0 ?? .min < $1 ?? .min }
       let intervals = min(2 * state.retry.intervals, 288)
@@ -172,7 +183,6 @@ final class PACSMirror: Sendable {
       // A round costs the PACS time for each study, so a large one is asked less often.
       let intervals = min(max(Int($0.shown.studies / 1000), 12), 288)
       $0.nextRound = .now + interval * intervals
-      $0.retries = []
       if $0.calendar.incompleteDays.isEmpty { $0.retry.intervals = 1 }
       $0.retry.time = .now + interval * $0.retry.intervals
       // An administrator may have changed the PACS's limit.

@@ -1,5 +1,5 @@
 import Base
-import Cases
+import Dicom
 import DicomNetwork
 import Messages
 import RPC
@@ -22,6 +22,8 @@ final class RemotePACS: Sendable {
     var failures: [Int: Failure] = [:]
     /// The listings that the PACS's own files contradict, or whose moves have added nothing.
     var settled: Set<Int> = []
+    /// The suspect lists that a move of their whole series or study has confirmed.
+    var confirmed: Set<Int> = []
   }
 
   let context: GatewayContext
@@ -64,8 +66,14 @@ final class RemotePACS: Sendable {
     memory.withLock {
       if $0.failures.count > Self.memorySize { $0.failures = [:] }
       if $0.settled.count > Self.memorySize { $0.settled = [] }
+      if $0.confirmed.count > Self.memorySize { $0.confirmed = [] }
       change(&$0)
     }
+  }
+
+  /// Whether the PACS has taken a request, and has not answered it properly.
+  static func isFaultOfAnswer(_ error: any Error) -> Bool {
+    error is AssociationError || error is DicomError || (error as? RPCError)?.code == .aborted
   }
 
   /// Converts an error of a request to this PACS. UNAVAILABLE and FAILED_PRECONDITION mean that

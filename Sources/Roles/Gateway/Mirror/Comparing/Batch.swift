@@ -40,7 +40,10 @@ struct Batch: Sendable {
       for pass in 0...Self.passes {
         for at in open {
           let earlier = pass == 0 ? nil : studies[at].contents
-          studies[at].take(try await lister.contents(of: studies[at].study, after: earlier))
+          let contents = try await lister.contents(of: studies[at].study, after: earlier)
+          studies[at].take(contents) { [comparison, remote] mark in
+            comparison.trustsMemory && remote.memory.withLock { $0.confirmed.contains(mark) }
+          }
         }
         open.removeAll { studies[$0].bar != nil }
         await link.close()
@@ -210,8 +213,11 @@ struct Batch: Sendable {
         study: study, series: series, listed: listed ?? work.instances)
       studies[at].take(moved: arrived, of: series, succeeded: succeeded)
       let contents = studies[at].contents
-      if succeeded, series.map({ contents.series[$0]?.doubt }) ?? contents.doubt != nil {
+      let isOpen = (series.map { contents.series[$0]?.doubt } ?? contents.doubt) != nil
+      if succeeded, isOpen {
         remote.remember { $0.settled.insert(mark) }
+      } else if !isOpen, contents.count == work.contents.count {
+        remote.remember { $0.confirmed.insert(mark) }
       }
       hasMoved = true
     }

@@ -122,7 +122,13 @@ struct Comparison: Sendable {
       let done = Set(equal.map(\.uid))
       let rest = part.filter { !done.contains($0.uid) }
       if rest.isEmpty { continue }
-      try await run(batches(of: rest, bars: bars(of: rest)), report)
+      let bars = try await bars(of: rest)
+      // Retention can erase most of a PACS, whose objects no round should list again.
+      func isErased(_ study: PACSStudy) -> Bool {
+        trustsCount(study) && bars[study.uid].map { $0.failure == nil } == true
+      }
+      try await report(rest.filter(isErased).map(StudyOutcome.init))
+      try await run(batches(of: rest.filter { !isErased($0) }, bars: bars), report)
     }
   }
 

@@ -46,16 +46,33 @@ struct StudyWork: Sendable {
 
   // MARK: Learning
 
-  /// Takes a new listing. Keeps what a move has added to a doubtful list.
-  mutating func take(_ new: StudyContents) {
+  /// Takes a new listing. Keeps what a move has shown about a doubtful list.
+  ///
+  /// - Parameter isConfirmed: says by ``mark(ofMoving:)`` whether an earlier move has brought just
+  ///   what a list has.
+  mutating func take(_ new: StudyContents, isConfirmed: (Int) -> Bool) {
     if states.isEmpty { hasWrongCounts = study.statedInstances.map { $0 != new.count } ?? false }
     let old = exchange(&contents, with: new)
-    for (uid, series) in old.series
-    where movedWhole.contains(uid) || movedWhole.contains(study.uid) {
+    var cleared = Set((new.series.keys + [study.uid]).filter { isConfirmed(mark(ofMoving: $0)) })
+    for (uid, series) in old.series where !movedWhole.isDisjoint(with: [uid, study.uid]) {
       contents.series[uid, default: series].instances.formUnion(series.instances)
-      if series.doubt == nil { contents.series[uid]?.doubt = nil }
+      if series.doubt == nil { cleared.insert(uid) }
     }
-    if movedWhole.contains(study.uid), old.doubt == nil { contents.doubt = nil }
+    if movedWhole.contains(study.uid), old.doubt == nil { cleared.insert(study.uid) }
+    clearDoubts(about: cleared)
+  }
+
+  /// Ends the doubts about these series, or about the study, if their lists are long enough.
+  private mutating func clearDoubts(about uids: Set<String>) {
+    for (uid, one) in contents.series
+    where uids.contains(uid) && one.instances.count >= one.doubt?.least ?? 0 {
+      contents.series[uid]?.doubt = nil
+    }
+    if uids.contains(study.uid), contents.series.count >= contents.doubt?.least ?? 0,
+      contents.count >= study.statedInstances ?? 0
+    {
+      contents.doubt = nil
+    }
   }
 
   /// Takes what the move of the whole study, or of a series, has brought.
@@ -66,16 +83,10 @@ struct StudyWork: Sendable {
       contents.series[series ?? own, default: StudyContents.Series()].instances.insert(uid)
       lacked.insert(uid)
     }
-    guard succeeded else { return }
-    for (uid, one) in contents.stored where series == nil || series == uid {
-      guard one.instances.allSatisfy({ moved[$0] != nil }) else { return }
-      if one.instances.count >= one.doubt?.least ?? 0 { contents.series[uid]?.doubt = nil }
-    }
-    if series == nil, contents.series.count >= contents.doubt?.least ?? 0,
-      contents.count >= study.statedInstances ?? 0
-    {
-      contents.doubt = nil
-    }
+    let own = contents.stored.filter { series == nil || series == $0.uid }
+    guard succeeded, own.allSatisfy({ $0.series.instances.allSatisfy { moved[$0] != nil } })
+    else { return }
+    clearDoubts(about: Set(own.map(\.uid) + [series ?? study.uid]))
   }
 
   /// Draws the conclusions from new `states`.

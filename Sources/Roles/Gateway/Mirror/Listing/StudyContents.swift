@@ -53,7 +53,8 @@ struct ContentsLister {
     var entries: [String: Entry] = [:]
     var count = 0
     var hasUnusable = false
-    var failure: Status?
+    /// Why the answer has ended early, or nil if it has not.
+    var failure: String?
 
     var numbers: Set<Int> { Set(entries.values.compactMap(\.number)) }
 
@@ -61,6 +62,14 @@ struct ContentsLister {
     var isConsecutive: Bool {
       let all = numbers
       return all.count == entries.count && (all.max() ?? 0) - (all.min() ?? 0) + 1 == all.count
+    }
+
+    /// Whether a list may be cut although some missing numbers have found nothing.
+    func mayBeCut(limit: Int?) -> Bool {
+      if isConsecutive { return false }
+      // Archives choose round numbers as their limits.
+      let isRound = count % 10 == 0 || count % 25 == 0 || count.nonzeroBitCount == 1
+      return count == limit || count >= 5 && numbers.count < count || count >= 10 && isRound
     }
   }
 
@@ -131,10 +140,7 @@ struct ContentsLister {
       let isLongest = first >= 2 && first == longest[level.name] && stated != first
       guard !habits.announcesCuts, isLongest || first == habits.limit else { return result(nil) }
       guard try await hasMore(than: answer, level, keys) else {
-        // Archives choose round numbers as their limits.
-        let isRound =
-          first >= 10 && (first % 10 == 0 || first % 25 == 0 || first.nonzeroBitCount == 1)
-        let isOpen = !answer.isConsecutive && stated != first && (isRound || first == habits.limit)
+        let isOpen = stated != first && answer.mayBeCut(limit: habits.limit)
         return result(isOpen ? "the PACS may have cut its list of \(first) \(level.name)" : nil)
       }
       least = first + 1
@@ -145,7 +151,7 @@ struct ContentsLister {
     if let stated, count < stated {
       return result("the PACS states \(stated) \(level.name), but lists \(count)")
     }
-    let status = answer.failure.map { " (status \($0))" } ?? ""
+    let status = answer.failure.map { " (\($0))" } ?? ""
     return result(
       count == 0
         ? "the PACS lists no \(level.name)\(status)"
@@ -202,7 +208,7 @@ struct ContentsLister {
     let parents = [DicomTag.studyUID, .seriesUID].compactMap { tag in
       keys.string(tag).map { (tag: tag, uid: $0) }
     }
-    let failure = try await link.find(query) { match in
+    func take(_ match: DataSet) throws {
       answer.count += 1
       guard answer.count <= Self.maximumMatches else {
         throw AssociationError.violation("more than \(Self.maximumMatches) matches")
@@ -217,7 +223,16 @@ struct ContentsLister {
         number: match.integer(level.number), stated: match.statedCount(.relatedInstances),
         isAnswer: match.string(.seriesDescription) == DataSet.answerDescription)
     }
-    answer.failure = failure
+    do {
+      let status = try await link.find(query, match: take)
+      answer.failure = status.map { "status \($0)" }
+    } catch {
+      // One study on which a PACS fails must not stop the others. A silent PACS does.
+      guard RemotePACS.isFaultOfAnswer(error), error as? AssociationError != .timeout,
+        !Task.isCancelled
+      else { throw error }
+      answer.failure = "\(error)"
+    }
     // A PACS may list an object once for each of its copies.
     if !answer.hasUnusable, answer.count != habits.limit { answer.count = answer.entries.count }
     return answer
