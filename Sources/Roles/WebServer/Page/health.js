@@ -2,6 +2,7 @@
 import { get, session } from "/api.js";
 import { $, button, counted, fill, h, moment, place, table } from "/dom.js";
 import { sheet } from "/lists.js";
+import { mirrorSection } from "/mirror.js";
 
 const REFRESH_MILLISECONDS = 5000;
 const BACKLOGS = {
@@ -81,6 +82,7 @@ function draw(state) {
     h("div.answers", answers(state)),
     h("h2", "Alarms and faults"),
     todo.length ? todo : h("p.muted", "None is known."),
+    state.mirrors.map(mirrorSection),
     state.slaves.length > 0 && [
       h("h2", "Slaves"),
       table(["Slave", "State", "Fill", "Stored", "Free"], state.slaves.map(slaveRow)),
