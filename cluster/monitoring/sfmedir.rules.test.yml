@@ -342,6 +342,26 @@ tests:
           - exp_labels: { node: gateway-2, severity: warning, runbook: daemon-down }
             exp_annotations: { summary: "Objects or requests for commitment wait at gateway-2." }
 
+  - name: one mirror falls behind and lacks objects, and another one is incomplete for an hour
+    interval: 1m
+    input_series:
+      - { series: 'sfmedir_mirror_behind{node="gateway-1",pacs="OLD"}', values: "1x400" }
+      - { series: 'sfmedir_mirror_behind{node="gateway-1",pacs="NEW"}', values: "0x400" }
+      - { series: 'sfmedir_mirror_incomplete_days{node="gateway-1",pacs="OLD"}', values: "2x400" }
+      - { series: 'sfmedir_mirror_incomplete_days{node="gateway-1",pacs="NEW"}', values: "1x60 0x340" }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: SfmedirMirrorBehind
+        exp_alerts:
+          - exp_labels: { node: gateway-1, pacs: OLD, severity: warning, runbook: daemon-down }
+            exp_annotations: { summary: "gateway-1 has fallen behind the PACS OLD." }
+      - { eval_time: 59m, alertname: SfmedirMirrorIncomplete }
+      - eval_time: 361m
+        alertname: SfmedirMirrorIncomplete
+        exp_alerts:
+          - exp_labels: { node: gateway-1, pacs: OLD, severity: warning, runbook: daemon-down }
+            exp_annotations: { summary: "gateway-1 cannot copy all of the PACS OLD." }
+
   - name: a job keeps failing, and another one recovers
     interval: 1m
     input_series:

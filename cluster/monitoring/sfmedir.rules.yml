@@ -180,6 +180,19 @@ groups:
         labels: { severity: warning, runbook: daemon-down }
         annotations:
           summary: "Objects or requests for commitment wait at {{ $labels.node }}."
+      - alert: SfmedirMirrorBehind
+        expr: sfmedir_mirror_behind == 1
+        for: 5m
+        labels: { severity: warning, runbook: daemon-down }
+        annotations:
+          summary: "{{ $labels.node }} has fallen behind the PACS {{ $labels.pacs }}."
+      - alert: SfmedirMirrorIncomplete
+        # A study that is still arriving at the PACS makes its day incomplete for some minutes.
+        expr: sfmedir_mirror_incomplete_days > 0
+        for: 6h
+        labels: { severity: warning, runbook: daemon-down }
+        annotations:
+          summary: "{{ $labels.node }} cannot copy all of the PACS {{ $labels.pacs }}."
       - alert: SfmedirCertificateExpires
         # Nodes renew a certificate of 7 days when 2.3 to 2.1 days are left.
         expr: sfmedir_certificate_expires_timestamp_seconds - time() < 2 * 86400

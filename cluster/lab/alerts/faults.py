@@ -252,6 +252,20 @@ def strand_object(cluster):
         (cluster.disks["gateway-1"].folder / "spool/1_41_00_object").write_bytes(bytes(200))
 
 
+@fault("take away a PACS whose mirror is incomplete", "SfmedirMirrorBehind gateway-1",
+       "SfmedirMirrorIncomplete gateway-1")
+def lose_pacs(cluster):
+    folder = cluster.disks["gateway-1"].folder / "spool-mirrors"
+    table = ('[[pacs]]\ntitle = "OLD"\nfrom = ["127.0.0.1"]\naddress = "127.0.0.1:1"\n'
+             'mirror = "always"\nmirror_seconds = 1\n')
+    with cluster.stopped("gateway-1"):
+        folder.mkdir(exist_ok=True)
+        # A MirrorProgress with one day that is compared and not complete.
+        (folder / b"OLD".hex()).write_bytes(b"\x0a\x0c\x0a\x0820200105\x20\x01")
+        with open(cluster.folder / "cluster/config/gateway-1.toml", "a") as file:
+            file.write(table)
+
+
 # Each scenario has a new cluster. Its faults add up: none is repaired.
 SCENARIOS = {
     "master": [kill_master, fill_witness_log, kill_second_voter],
@@ -259,6 +273,7 @@ SCENARIOS = {
     "disks": [use_disk, fill_disk, cut_masters],
     "slaves": [restore_master, kill_two_slaves, kill_more_slaves, damage_slave],
     "bucket": [lose_bucket, strand_object],
+    "mirror": [lose_pacs],
     "state": [change_state, raise_term],
     "restore": [restore_voters, kill_daemons],
     "keys": [restore_key_store, block_renewal],
