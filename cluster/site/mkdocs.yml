@@ -81,6 +81,7 @@ nav:
       - docs/operate/officers.md
       - docs/operate/web-server.md
       - docs/operate/pacs.md
+      - docs/operate/mirror.md
       - docs/operate/monitoring.md
       - docs/operate/upgrade-from-format-0.md
       - Storage and platforms:
