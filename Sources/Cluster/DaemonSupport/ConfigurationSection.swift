@@ -189,6 +189,19 @@ extension ConfigurationSection {
     return text
   }
 
+  /// Reads a table whose keys the operator chooses. Each has an absolute path, or a list of them.
+  public func absolutePathsByKey(_ key: String) throws(ConfigurationError) -> [String: [String]] {
+    let table = try table(key)
+    var paths: [String: [String]] = [:]
+    for name in table.scope.values.keys.sorted() {
+      paths[name] = try table.oneOrMore(name)
+      if let path = paths[name]?.first(where: { !$0.hasPrefix("/") }) {
+        throw table.invalid(name, "has '\(path)'; the path must begin with /")
+      }
+    }
+    return paths
+  }
+
   /// Reads the source of the seal key of a master, an owner or a user: one of the settings of
   /// ``sealKey()``, or else the service's credential `seal-key`. Returns nil if there is none.
   public func optionalSealKey() throws(ConfigurationError) -> SealKeySource? {

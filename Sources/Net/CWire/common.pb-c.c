@@ -1087,7 +1087,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__unsafe_files__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__unsafe_files__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[8] =
+static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[11] =
 {
   { "PICTURE_REMARK_UNSPECIFIED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_UNSPECIFIED", 0 },
   { "PICTURE_REMARK_NOTHING_ALIKE", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NOTHING_ALIKE", 1 },
@@ -1097,19 +1097,25 @@ static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_numb
   { "PICTURE_REMARK_REGION_IGNORED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_REGION_IGNORED", 5 },
   { "PICTURE_REMARK_ENCODER_FAILED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_ENCODER_FAILED", 6 },
   { "PICTURE_REMARK_EXAMPLE_IGNORED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_EXAMPLE_IGNORED", 7 },
+  { "PICTURE_REMARK_ONLY_NOISE", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_ONLY_NOISE", 50 },
+  { "PICTURE_REMARK_MIDDLE_TILE", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MIDDLE_TILE", 51 },
+  { "PICTURE_REMARK_TAKEN_FOR_CT", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_TAKEN_FOR_CT", 52 },
 };
 static const ProtobufCIntRange sfmedir__v1__picture_remark__value_ranges[] = {
-{0, 0},{0, 8}
+{0, 0},{50, 8},{0, 11}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__picture_remark__enum_values_by_name[8] =
+static const ProtobufCEnumValueIndex sfmedir__v1__picture_remark__enum_values_by_name[11] =
 {
   { "PICTURE_REMARK_ENCODER_FAILED", 6 },
   { "PICTURE_REMARK_EXAMPLE_IGNORED", 7 },
   { "PICTURE_REMARK_MAY_BE_MANIPULATED", 3 },
+  { "PICTURE_REMARK_MIDDLE_TILE", 9 },
   { "PICTURE_REMARK_NEARLY_CONSTANT", 2 },
   { "PICTURE_REMARK_NOTHING_ALIKE", 1 },
   { "PICTURE_REMARK_NO_ENCODER", 4 },
+  { "PICTURE_REMARK_ONLY_NOISE", 8 },
   { "PICTURE_REMARK_REGION_IGNORED", 5 },
+  { "PICTURE_REMARK_TAKEN_FOR_CT", 10 },
   { "PICTURE_REMARK_UNSPECIFIED", 0 },
 };
 const ProtobufCEnumDescriptor sfmedir__v1__picture_remark__descriptor =
@@ -1119,11 +1125,11 @@ const ProtobufCEnumDescriptor sfmedir__v1__picture_remark__descriptor =
   "PictureRemark",
   "Sfmedir__V1__PictureRemark",
   "sfmedir.v1",
-  8,
+  11,
   sfmedir__v1__picture_remark__enum_values_by_number,
-  8,
+  11,
   sfmedir__v1__picture_remark__enum_values_by_name,
-  1,
+  2,
   sfmedir__v1__picture_remark__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

@@ -283,6 +283,12 @@ void   sfmedir__v1__node_status_reply__init
   static const Sfmedir__V1__NodeStatusReply init_value = SFMEDIR__V1__NODE_STATUS_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__encoder_status__init
+                     (Sfmedir__V1__EncoderStatus         *message)
+{
+  static const Sfmedir__V1__EncoderStatus init_value = SFMEDIR__V1__ENCODER_STATUS__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__training_question__init
                      (Sfmedir__V1__TrainingQuestion         *message)
 {
@@ -4976,7 +4982,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[21] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[22] =
 {
   {
     "node",
@@ -5230,6 +5236,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "further_encoders",
+    50,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__NodeStatusReply, n_further_encoders),
+    offsetof(Sfmedir__V1__NodeStatusReply, further_encoders),
+    &sfmedir__v1__encoder_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -5239,6 +5257,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   14,   /* field[14] = encoder_version */
   15,   /* field[15] = files_to_embed */
   17,   /* field[17] = files_to_recode */
+  21,   /* field[21] = further_encoders */
   16,   /* field[16] = heads */
   3,   /* field[3] = image_key_version */
   11,   /* field[11] = index_complete_milliseconds */
@@ -5254,12 +5273,13 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   19,   /* field[19] = series_to_derive */
   10,   /* field[10] = stored_files */
 };
-static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 30, 19 },
   { 40, 20 },
-  { 0, 21 }
+  { 50, 21 },
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -5269,11 +5289,75 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  21,
+  22,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
-  3,  sfmedir__v1__node_status_reply__number_ranges,
+  4,  sfmedir__v1__node_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__encoder_status__field_descriptors[3] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EncoderStatus, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EncoderStatus, version),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "modalities",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__EncoderStatus, n_modalities),
+    offsetof(Sfmedir__V1__EncoderStatus, modalities),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__encoder_status__field_indices_by_name[] = {
+  2,   /* field[2] = modalities */
+  0,   /* field[0] = name */
+  1,   /* field[1] = version */
+};
+static const ProtobufCIntRange sfmedir__v1__encoder_status__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__encoder_status__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.EncoderStatus",
+  "EncoderStatus",
+  "Sfmedir__V1__EncoderStatus",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__EncoderStatus),
+  3,
+  sfmedir__v1__encoder_status__field_descriptors,
+  sfmedir__v1__encoder_status__field_indices_by_name,
+  1,  sfmedir__v1__encoder_status__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__encoder_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__training_question__field_descriptors[3] =

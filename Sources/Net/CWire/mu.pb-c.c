@@ -103,6 +103,12 @@ void   sfmedir__v1__query_summary__init
   static const Sfmedir__V1__QuerySummary init_value = SFMEDIR__V1__QUERY_SUMMARY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__not_compared__init
+                     (Sfmedir__V1__NotCompared         *message)
+{
+  static const Sfmedir__V1__NotCompared init_value = SFMEDIR__V1__NOT_COMPARED__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__query_reply__init
                      (Sfmedir__V1__QueryReply         *message)
 {
@@ -887,7 +893,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__filter_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slice_features__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slice_features__field_descriptors[5] =
 {
   {
     "file_id",
@@ -937,17 +943,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slice_features__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "encoder",
+    50,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SliceFeatures, encoder),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slice_features__field_indices_by_name[] = {
   2,   /* field[2] = descriptor_values */
   3,   /* field[3] = embedding */
+  4,   /* field[4] = encoder */
   0,   /* field[0] = file_id */
   1,   /* field[1] = frame_number */
 };
-static const ProtobufCIntRange sfmedir__v1__slice_features__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__slice_features__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 50, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
 {
@@ -957,10 +977,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
   "Sfmedir__V1__SliceFeatures",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SliceFeatures),
-  4,
+  5,
   sfmedir__v1__slice_features__field_descriptors,
   sfmedir__v1__slice_features__field_indices_by_name,
-  1,  sfmedir__v1__slice_features__number_ranges,
+  2,  sfmedir__v1__slice_features__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1882,7 +1902,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[17] =
 {
   {
     "by_code",
@@ -2076,6 +2096,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "not_compared",
+    50,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, not_compared),
+    &sfmedir__v1__not_compared__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   14,   /* field[14] = as_of_milliseconds */
@@ -2086,6 +2118,7 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   3,   /* field[3] = files_to_embed */
   13,   /* field[13] = files_to_recode */
   2,   /* field[2] = head */
+  16,   /* field[16] = not_compared */
   8,   /* field[8] = own_kind */
   10,   /* field[10] = preview */
   7,   /* field[7] = problem */
@@ -2095,11 +2128,12 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   5,   /* field[5] = stored_files */
   6,   /* field[6] = unreadable_pictures */
 };
-static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 30, 15 },
-  { 0, 16 }
+  { 50, 16 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -2109,11 +2143,62 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  16,
+  17,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
-  2,  sfmedir__v1__query_summary__number_ranges,
+  3,  sfmedir__v1__query_summary__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_summary__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__not_compared__field_descriptors[2] =
+{
+  {
+    "between_key_slices",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NotCompared, between_key_slices),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mask_series",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NotCompared, mask_series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__not_compared__field_indices_by_name[] = {
+  0,   /* field[0] = between_key_slices */
+  1,   /* field[1] = mask_series */
+};
+static const ProtobufCIntRange sfmedir__v1__not_compared__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__not_compared__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.NotCompared",
+  "NotCompared",
+  "Sfmedir__V1__NotCompared",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__NotCompared),
+  2,
+  sfmedir__v1__not_compared__field_descriptors,
+  sfmedir__v1__not_compared__field_indices_by_name,
+  1,  sfmedir__v1__not_compared__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__not_compared__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__query_reply__field_descriptors[2] =

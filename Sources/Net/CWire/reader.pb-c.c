@@ -13,6 +13,12 @@ void   sfmedir__v1__reader_request__init
   static const Sfmedir__V1__ReaderRequest init_value = SFMEDIR__V1__READER_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__input_scaling__init
+                     (Sfmedir__V1__InputScaling         *message)
+{
+  static const Sfmedir__V1__InputScaling init_value = SFMEDIR__V1__INPUT_SCALING__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__reader_frame__init
                      (Sfmedir__V1__ReaderFrame         *message)
 {
@@ -67,7 +73,7 @@ void   sfmedir__v1__pixel_reply__init
   static const Sfmedir__V1__PixelReply init_value = SFMEDIR__V1__PIXEL_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[14] =
 {
   {
     "choice",
@@ -225,6 +231,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "scaling",
+    50,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, scaling),
+    &sfmedir__v1__input_scaling__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
@@ -237,14 +255,16 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   11,   /* field[11] = keeps_ybr */
   12,   /* field[12] = pixels */
   3,   /* field[3] = preview_side */
+  13,   /* field[13] = scaling */
   9,   /* field[9] = unpack */
   2,   /* field[2] = with_model */
   6,   /* field[6] = with_values */
 };
-static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 50, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -254,14 +274,78 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  13,
+  14,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
-  1,  sfmedir__v1__reader_request__number_ranges,
+  2,  sfmedir__v1__reader_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__reader_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_frame__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__input_scaling__field_descriptors[3] =
+{
+  {
+    "side",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InputScaling, side),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "stretches",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InputScaling, stretches),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "filter",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InputScaling, filter),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__input_scaling__field_indices_by_name[] = {
+  2,   /* field[2] = filter */
+  0,   /* field[0] = side */
+  1,   /* field[1] = stretches */
+};
+static const ProtobufCIntRange sfmedir__v1__input_scaling__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__input_scaling__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.InputScaling",
+  "InputScaling",
+  "Sfmedir__V1__InputScaling",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__InputScaling),
+  3,
+  sfmedir__v1__input_scaling__field_descriptors,
+  sfmedir__v1__input_scaling__field_indices_by_name,
+  1,  sfmedir__v1__input_scaling__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__input_scaling__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_frame__field_descriptors[11] =
 {
   {
     "index",
@@ -383,6 +467,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_frame__field_descripto
     PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "remarks",
+    50,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_ENUM,
+    offsetof(Sfmedir__V1__ReaderFrame, n_remarks),
+    offsetof(Sfmedir__V1__ReaderFrame, remarks),
+    &sfmedir__v1__picture_remark__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_frame__field_indices_by_name[] = {
   7,   /* field[7] = canvas */
@@ -392,14 +488,16 @@ static const unsigned sfmedir__v1__reader_frame__field_indices_by_name[] = {
   5,   /* field[5] = is_deep */
   8,   /* field[8] = is_nearly_constant */
   9,   /* field[9] = outputs */
+  10,   /* field[10] = remarks */
   4,   /* field[4] = stored_height */
   3,   /* field[3] = stored_width */
   1,   /* field[1] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__reader_frame__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__reader_frame__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 50, 10 },
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_frame__descriptor =
 {
@@ -409,10 +507,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_frame__descriptor =
   "Sfmedir__V1__ReaderFrame",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderFrame),
-  10,
+  11,
   sfmedir__v1__reader_frame__field_descriptors,
   sfmedir__v1__reader_frame__field_indices_by_name,
-  1,  sfmedir__v1__reader_frame__number_ranges,
+  2,  sfmedir__v1__reader_frame__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__reader_frame__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -15,6 +15,10 @@ public final class HTTPClient: Sendable {
     /// The path of a PEM file with the only certificate authorities to trust, or nil for those of
     /// the system.
     public var authorityFile: String?
+    /// The path of a PEM file with the client's certificate and its key, or nil to present none.
+    public var certificateFile: String?
+    /// The name and password for Basic authentication, as "name:password", or nil.
+    public var login: String?
     /// Whether the request ignores the machine's proxy settings.
     public var isDirect = false
     public var followsRedirects = false
@@ -164,6 +168,7 @@ public final class HTTPClient: Sendable {
     let texts = [
       (CURLOPT_URL, request.url), (CURLOPT_CUSTOMREQUEST, request.method),
       (CURLOPT_PROTOCOLS_STR, "http,https"), (CURLOPT_CAINFO, request.authorityFile),
+      (CURLOPT_SSLCERT, request.certificateFile), (CURLOPT_USERPWD, request.login),
       (CURLOPT_NOPROXY, request.isDirect ? "*" : nil),
       (CURLOPT_USERAGENT, "sfmedir/\(Build.version)"),
     ]

@@ -59,7 +59,19 @@ typedef enum _Sfmedir__V1__PictureRemark {
   /*
    * One of the query's examples is erased, withheld or no picture. The other examples were used.
    */
-  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_EXAMPLE_IGNORED = 7
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_EXAMPLE_IGNORED = 7,
+  /*
+   * The query is an MR or PET slice that shows only noise.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_ONLY_NOISE = 50,
+  /*
+   * The query is a Siemens mosaic, of which only the middle tile was compared.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MIDDLE_TILE = 51,
+  /*
+   * The query states no modality, and was compared as CT because of its values.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_TAKEN_FOR_CT = 52
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PICTURE_REMARK)
 } Sfmedir__V1__PictureRemark;
 /*

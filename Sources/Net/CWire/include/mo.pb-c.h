@@ -63,6 +63,7 @@ typedef struct Sfmedir__V1__FileEntry Sfmedir__V1__FileEntry;
 typedef struct Sfmedir__V1__ListEntriesReply Sfmedir__V1__ListEntriesReply;
 typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
+typedef struct Sfmedir__V1__EncoderStatus Sfmedir__V1__EncoderStatus;
 typedef struct Sfmedir__V1__TrainingQuestion Sfmedir__V1__TrainingQuestion;
 typedef struct Sfmedir__V1__TrainingRecord Sfmedir__V1__TrainingRecord;
 typedef struct Sfmedir__V1__ExclusionQuestion Sfmedir__V1__ExclusionQuestion;
@@ -1670,10 +1671,34 @@ struct  Sfmedir__V1__NodeStatusReply
    * The check of pixels; only from an owner.
    */
   Sfmedir__V1__PixelStatus *pixels;
+  /*
+   * The encoders besides the default one, which `encoder_name` names.
+   */
+  size_t n_further_encoders;
+  Sfmedir__V1__EncoderStatus **further_encoders;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, 0,NULL }
+
+
+/*
+ * An encoder of the setting `encoders`.
+ */
+struct  Sfmedir__V1__EncoderStatus
+{
+  ProtobufCMessage base;
+  char *name;
+  char *version;
+  /*
+   * The modalities that it embeds. Empty: it only compares the embeddings that it has made before.
+   */
+  size_t n_modalities;
+  char **modalities;
+};
+#define SFMEDIR__V1__ENCODER_STATUS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__encoder_status__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 typedef enum {
@@ -2052,6 +2077,9 @@ void   sfmedir__v1__head_status__init
 /* Sfmedir__V1__NodeStatusReply methods */
 void   sfmedir__v1__node_status_reply__init
                      (Sfmedir__V1__NodeStatusReply         *message);
+/* Sfmedir__V1__EncoderStatus methods */
+void   sfmedir__v1__encoder_status__init
+                     (Sfmedir__V1__EncoderStatus         *message);
 /* Sfmedir__V1__TrainingQuestion methods */
 void   sfmedir__v1__training_question__init
                      (Sfmedir__V1__TrainingQuestion         *message);
@@ -2122,6 +2150,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__encoder_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__training_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor;

@@ -31,6 +31,7 @@ typedef struct Sfmedir__V1__Preview Sfmedir__V1__Preview;
 typedef struct Sfmedir__V1__QueryExample Sfmedir__V1__QueryExample;
 typedef struct Sfmedir__V1__QueryImagesHeader Sfmedir__V1__QueryImagesHeader;
 typedef struct Sfmedir__V1__QuerySummary Sfmedir__V1__QuerySummary;
+typedef struct Sfmedir__V1__NotCompared Sfmedir__V1__NotCompared;
 typedef struct Sfmedir__V1__QueryReply Sfmedir__V1__QueryReply;
 typedef struct Sfmedir__V1__QueryResult Sfmedir__V1__QueryResult;
 typedef struct Sfmedir__V1__GetFileRequest Sfmedir__V1__GetFileRequest;
@@ -367,10 +368,14 @@ struct  Sfmedir__V1__SliceFeatures
    * The embedding, 768 bytes; empty if the frame has none.
    */
   ProtobufCBinaryData embedding;
+  /*
+   * The first 16 digits of its encoder's version. Only embeddings of one encoder can be compared.
+   */
+  char *encoder;
 };
 #define SFMEDIR__V1__SLICE_FEATURES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slice_features__descriptor) \
-    , {0,NULL}, 0, {0,NULL}, {0,NULL} }
+    , {0,NULL}, 0, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -750,10 +755,34 @@ struct  Sfmedir__V1__QuerySummary
    * the daemon uses its copy of the site's own cases. Otherwise 0.
    */
   uint64_t as_of_milliseconds;
+  /*
+   * Absent if the search was by codes.
+   */
+  Sfmedir__V1__NotCompared *not_compared;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0 }
+    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, NULL }
+
+
+/*
+ * The pictures that meet a search's filter, but that no search compares.
+ */
+struct  Sfmedir__V1__NotCompared
+{
+  ProtobufCMessage base;
+  /*
+   * Whether a series has several slices, so that only its key slices were compared.
+   */
+  protobuf_c_boolean between_key_slices;
+  /*
+   * The number of series that were taken for masks, and are not SEG.
+   */
+  uint64_t mask_series;
+};
+#define SFMEDIR__V1__NOT_COMPARED__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__not_compared__descriptor) \
+    , 0, 0 }
 
 
 typedef enum {
@@ -1322,6 +1351,9 @@ void   sfmedir__v1__query_images_header__init
 /* Sfmedir__V1__QuerySummary methods */
 void   sfmedir__v1__query_summary__init
                      (Sfmedir__V1__QuerySummary         *message);
+/* Sfmedir__V1__NotCompared methods */
+void   sfmedir__v1__not_compared__init
+                     (Sfmedir__V1__NotCompared         *message);
 /* Sfmedir__V1__QueryReply methods */
 void   sfmedir__v1__query_reply__init
                      (Sfmedir__V1__QueryReply         *message);
@@ -1400,6 +1432,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_example__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__not_compared__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor;

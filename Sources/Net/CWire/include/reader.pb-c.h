@@ -14,6 +14,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "review.pb-c.h"
 
 typedef struct Sfmedir__V1__ReaderRequest Sfmedir__V1__ReaderRequest;
+typedef struct Sfmedir__V1__InputScaling Sfmedir__V1__InputScaling;
 typedef struct Sfmedir__V1__ReaderFrame Sfmedir__V1__ReaderFrame;
 typedef struct Sfmedir__V1__ReaderPreview Sfmedir__V1__ReaderPreview;
 typedef struct Sfmedir__V1__ReaderReply Sfmedir__V1__ReaderReply;
@@ -191,10 +192,38 @@ struct  Sfmedir__V1__ReaderRequest
    * A job to check or to paint pixels. The answers to a check are PixelReply messages.
    */
   Sfmedir__V1__PixelJob *pixels;
+  /*
+   * How a published encoder makes its input. Absent: the picture is fitted, and centred on black.
+   */
+  Sfmedir__V1__InputScaling *scaling;
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL}, 0, NULL }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL}, 0, NULL, NULL }
+
+
+/*
+ * The scaling of a picture, of which an encoder then gets the central square.
+ */
+struct  Sfmedir__V1__InputScaling
+{
+  ProtobufCMessage base;
+  /*
+   * The shorter side of the scaled picture, in pixels.
+   */
+  uint32_t side;
+  /*
+   * Whether the longer side gets the same length.
+   */
+  protobuf_c_boolean stretches;
+  /*
+   * The filter, as Pillow numbers it.
+   */
+  uint32_t filter;
+};
+#define SFMEDIR__V1__INPUT_SCALING__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__input_scaling__descriptor) \
+    , 0, 0, 0 }
 
 
 /*
@@ -244,10 +273,15 @@ struct  Sfmedir__V1__ReaderFrame
    */
   size_t n_outputs;
   uint32_t *outputs;
+  /*
+   * What a search with this frame does not compare, or only presumes. Only queries get these.
+   */
+  size_t n_remarks;
+  Sfmedir__V1__PictureRemark *remarks;
 };
 #define SFMEDIR__V1__READER_FRAME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_frame__descriptor) \
-    , 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0,NULL }
+    , 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -474,6 +508,9 @@ struct  Sfmedir__V1__PixelReply
 /* Sfmedir__V1__ReaderRequest methods */
 void   sfmedir__v1__reader_request__init
                      (Sfmedir__V1__ReaderRequest         *message);
+/* Sfmedir__V1__InputScaling methods */
+void   sfmedir__v1__input_scaling__init
+                     (Sfmedir__V1__InputScaling         *message);
 /* Sfmedir__V1__ReaderFrame methods */
 void   sfmedir__v1__reader_frame__init
                      (Sfmedir__V1__ReaderFrame         *message);
@@ -507,6 +544,7 @@ extern const ProtobufCEnumDescriptor    sfmedir__v1__frame_choice__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__unpack_step__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__pixel_task__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__input_scaling__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_frame__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_preview__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor;

@@ -397,6 +397,9 @@ public struct PictureRemark: WireEnum {
   public static let regionIgnored = PictureRemark(rawValue: 5)
   public static let encoderFailed = PictureRemark(rawValue: 6)
   public static let exampleIgnored = PictureRemark(rawValue: 7)
+  public static let onlyNoise = PictureRemark(rawValue: 50)
+  public static let middleTile = PictureRemark(rawValue: 51)
+  public static let takenForCt = PictureRemark(rawValue: 52)
 }
 
 public struct StoreReply: WireMessage, Equatable {
@@ -1540,6 +1543,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var encoderProblem: String = ""
   public var seriesToDerive: UInt64 = 0
   public var pixels: PixelStatus?
+  public var furtherEncoders: [EncoderStatus] = []
 
   public init() {}
   public init(
@@ -1549,7 +1553,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
-    pixels: PixelStatus? = nil
+    pixels: PixelStatus? = nil, furtherEncoders: [EncoderStatus] = []
   ) {
     self.node = node
     self.role = role
@@ -1572,6 +1576,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.encoderProblem = encoderProblem
     self.seriesToDerive = seriesToDerive
     self.pixels = pixels
+    self.furtherEncoders = furtherEncoders
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -1597,6 +1602,29 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&encoderProblem, &c.encoder_problem)
     try a.copy(&seriesToDerive, &c.series_to_derive)
     try a.copy(&pixels, &c.pixels)
+    try a.copy(&furtherEncoders, &c.further_encoders, &c.n_further_encoders)
+  }
+}
+
+public struct EncoderStatus: WireMessage, Equatable {
+  public var name: String = ""
+  public var version: String = ""
+  public var modalities: [String] = []
+
+  public init() {}
+  public init(
+    name: String = "", version: String = "", modalities: [String] = []
+  ) {
+    self.name = name
+    self.version = version
+    self.modalities = modalities
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EncoderStatus>) { sfmedir__v1__encoder_status__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__EncoderStatus, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&version, &c.version)
+    try a.copy(&modalities, &c.modalities, &c.n_modalities)
   }
 }
 

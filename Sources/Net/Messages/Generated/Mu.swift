@@ -235,16 +235,18 @@ public struct SliceFeatures: WireMessage, Equatable {
   public var frameNumber: UInt32 = 0
   public var descriptorValues: [UInt8] = []
   public var embedding: [UInt8] = []
+  public var encoder: String = ""
 
   public init() {}
   public init(
     fileID: [UInt8] = [], frameNumber: UInt32 = 0, descriptorValues: [UInt8] = [],
-    embedding: [UInt8] = []
+    embedding: [UInt8] = [], encoder: String = ""
   ) {
     self.fileID = fileID
     self.frameNumber = frameNumber
     self.descriptorValues = descriptorValues
     self.embedding = embedding
+    self.encoder = encoder
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SliceFeatures>) { sfmedir__v1__slice_features__init(c) }
@@ -253,6 +255,7 @@ public struct SliceFeatures: WireMessage, Equatable {
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&descriptorValues, &c.descriptor_values)
     try a.copy(&embedding, &c.embedding)
+    try a.copy(&encoder, &c.encoder)
   }
 }
 
@@ -596,6 +599,7 @@ public struct QuerySummary: WireMessage, Equatable {
   public var filesToRecode: UInt64 = 0
   public var asOfMilliseconds: UInt64 = 0
   public var coverage: AttributeCoverage?
+  public var notCompared: NotCompared?
 
   public init() {}
   public init(
@@ -603,7 +607,8 @@ public struct QuerySummary: WireMessage, Equatable {
     filesToEmbed: UInt64 = 0, rankedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
     query: FileMetadata? = nil, preview: Preview? = nil, encoder: String = "", fileID: [UInt8] = [],
-    filesToRecode: UInt64 = 0, asOfMilliseconds: UInt64 = 0, coverage: AttributeCoverage? = nil
+    filesToRecode: UInt64 = 0, asOfMilliseconds: UInt64 = 0, coverage: AttributeCoverage? = nil,
+    notCompared: NotCompared? = nil
   ) {
     self.byCode = byCode
     self.remarks = remarks
@@ -621,6 +626,7 @@ public struct QuerySummary: WireMessage, Equatable {
     self.filesToRecode = filesToRecode
     self.asOfMilliseconds = asOfMilliseconds
     self.coverage = coverage
+    self.notCompared = notCompared
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
@@ -641,6 +647,26 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&filesToRecode, &c.files_to_recode)
     try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
     try a.copy(&coverage, &c.coverage)
+    try a.copy(&notCompared, &c.not_compared)
+  }
+}
+
+public struct NotCompared: WireMessage, Equatable {
+  public var betweenKeySlices: Bool = false
+  public var maskSeries: UInt64 = 0
+
+  public init() {}
+  public init(
+    betweenKeySlices: Bool = false, maskSeries: UInt64 = 0
+  ) {
+    self.betweenKeySlices = betweenKeySlices
+    self.maskSeries = maskSeries
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NotCompared>) { sfmedir__v1__not_compared__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__NotCompared, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&betweenKeySlices, &c.between_key_slices)
+    try a.copy(&maskSeries, &c.mask_series)
   }
 }
 

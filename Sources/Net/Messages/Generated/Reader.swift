@@ -28,6 +28,7 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var digestKey: [UInt8] = []
   public var keepsYbr: Bool = false
   public var pixels: PixelJob?
+  public var scaling: InputScaling?
 
   public init() {}
   public init(
@@ -35,7 +36,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     previewSide: UInt32 = 0, encoderSide: UInt32 = 0, encoder: String = "",
     withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false,
     unpack: UnpackJob? = nil, digestKey: [UInt8] = [], keepsYbr: Bool = false,
-    pixels: PixelJob? = nil
+    pixels: PixelJob? = nil, scaling: InputScaling? = nil
   ) {
     self.choice = choice
     self.frames = frames
@@ -50,6 +51,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.digestKey = digestKey
     self.keepsYbr = keepsYbr
     self.pixels = pixels
+    self.scaling = scaling
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -67,6 +69,29 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&digestKey, &c.digest_key)
     try a.copy(&keepsYbr, &c.keeps_ybr)
     try a.copy(&pixels, &c.pixels)
+    try a.copy(&scaling, &c.scaling)
+  }
+}
+
+public struct InputScaling: WireMessage, Equatable {
+  public var side: UInt32 = 0
+  public var stretches: Bool = false
+  public var filter: UInt32 = 0
+
+  public init() {}
+  public init(
+    side: UInt32 = 0, stretches: Bool = false, filter: UInt32 = 0
+  ) {
+    self.side = side
+    self.stretches = stretches
+    self.filter = filter
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__InputScaling>) { sfmedir__v1__input_scaling__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__InputScaling, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&side, &c.side)
+    try a.copy(&stretches, &c.stretches)
+    try a.copy(&filter, &c.filter)
   }
 }
 
@@ -81,12 +106,13 @@ public struct ReaderFrame: WireMessage, Equatable {
   public var canvas: [UInt8] = []
   public var isNearlyConstant: Bool = false
   public var outputs: [UInt32] = []
+  public var remarks: [PictureRemark] = []
 
   public init() {}
   public init(
     index: UInt32 = 0, width: UInt32 = 0, height: UInt32 = 0, storedWidth: UInt32 = 0,
     storedHeight: UInt32 = 0, isDeep: Bool = false, exclusion: String = "", canvas: [UInt8] = [],
-    isNearlyConstant: Bool = false, outputs: [UInt32] = []
+    isNearlyConstant: Bool = false, outputs: [UInt32] = [], remarks: [PictureRemark] = []
   ) {
     self.index = index
     self.width = width
@@ -98,6 +124,7 @@ public struct ReaderFrame: WireMessage, Equatable {
     self.canvas = canvas
     self.isNearlyConstant = isNearlyConstant
     self.outputs = outputs
+    self.remarks = remarks
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderFrame>) { sfmedir__v1__reader_frame__init(c) }
@@ -112,6 +139,7 @@ public struct ReaderFrame: WireMessage, Equatable {
     try a.copy(&canvas, &c.canvas)
     try a.copy(&isNearlyConstant, &c.is_nearly_constant)
     try a.copy(&outputs, &c.outputs, &c.n_outputs)
+    try a.copy(&remarks, &c.remarks, &c.n_remarks)
   }
 }
 
