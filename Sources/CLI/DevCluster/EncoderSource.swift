@@ -81,23 +81,23 @@ package enum EncoderSource {
   /// download is checked against the built-in digest of the default model, or else the hub's, if it
   /// states one.
   @discardableResult
-  package static func fetch(_ source: String, digest: String?, to path: String, _ output: Output)
-    async throws
-    -> EncoderModel
-  {
+  package static func fetch(
+    _ source: String, digest: String?, form: EncoderModel.Form = .shortened, to path: String,
+    _ output: Output
+  ) async throws -> EncoderModel {
     do {
       try Runtime.disk.createDirectories(path.parentFolder, mode: 0o755)
       let model: EncoderModel
       if Runtime.disk.isDirectory(source) {
         model = try convert(
-          read(source), named: source.absolutePath.lastPathPart, digest: digest)
+          read(source), named: source.absolutePath.lastPathPart, digest: digest, form: form)
       } else {
         let files = try await download(source, output)
         let expected = digest ?? (source == standardName ? standardWeights : files.statedDigest)
         if expected == nil {
           output.remark("warning: the hub states no SHA-256; name one with --sha256 to check it")
         }
-        model = try convert(files, named: source, digest: expected)
+        model = try convert(files, named: source, digest: expected, form: form)
       }
       let file = try AtomicFile(path, mode: 0o644)
       try file.write(model.file)
@@ -120,7 +120,9 @@ package enum EncoderSource {
         "\(folder)/\(weights)", maximumBytes: maximumWeightBytes))
   }
 
-  private static func convert(_ files: ModelFiles, named name: String, digest: String?) throws
+  private static func convert(
+    _ files: ModelFiles, named name: String, digest: String?, form: EncoderModel.Form
+  ) throws
     -> EncoderModel
   {
     let actual = sha256(files.weights).hex
@@ -130,9 +132,10 @@ package enum EncoderSource {
         printable("the weights of \(name) have the SHA-256 \(actual), not \(digest ?? "")"),
         advice: "check --sha256 and HF_ENDPOINT; otherwise the file is damaged or was replaced")
     }
-    guard actual == standardWeights else {
-      return try EncoderModel(name: name, settings: files.settings, weights: files.weights)
-        .calibrated()
+    guard actual == standardWeights, form == .shortened else {
+      return try EncoderModel(
+        name: name, settings: files.settings, weights: files.weights, form: form
+      ).calibrated()
     }
     let model = try EncoderModel(
       name: standardName, settings: files.settings, weights: files.weights)

@@ -148,7 +148,8 @@ package struct BenchSearchCommand: ToolCommand {
     let server = try ServedEncoder(file: file)
     try server.verify(seconds: 60)
     return .init(
-      name: server.name, version: server.version, side: server.side, spread: server.spread
+      name: server.name, version: server.version, input: EncoderInput(side: server.side),
+      spread: server.spread
     ) {
       try server.encode($0, seconds: 60)
     }

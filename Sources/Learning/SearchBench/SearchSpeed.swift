@@ -20,7 +20,7 @@ enum SearchSpeed {
     }
     if let encoder {
       let network = VisionTransformer(encoder)
-      let input = bytes(EncoderConfiguration.inputBytes)
+      let input = bytes(encoder.configuration.input.byteCount)
       report.add(
         "encode_ms", milliseconds { _ = network.tokens(of: input) }, "embed a picture", "ms")
     }

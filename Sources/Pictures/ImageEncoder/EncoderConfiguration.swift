@@ -25,12 +25,16 @@ public struct EncoderConfiguration: Sendable, Equatable {
   /// it, so that the same thresholds of similarity hold for every encoder.
   public var spread = 1.0
 
-  /// The side of the encoder's square input, in pixels.
-  public static let side = 224
-  public static let inputBytes = 3 * side * side
+  public let input: EncoderInput
+  /// Whether the encoder runs as its publisher does: with all layers, its own input, and floats.
+  public var isAsPublished: Bool { input.scaling != nil }
+
+  /// The beginning of the `model_type` of such an encoder. A program that knows only the standard
+  /// input refuses this type, and so cannot store other embeddings under the same version.
+  static let publishedPrefix = "published "
 
   /// The number of patches along a side of the input.
-  public var grid: Int { Self.side / patch }
+  public var grid: Int { input.side / patch }
   /// The number of the transformer's tokens: the class token, and one for each patch.
   public var tokenCount: Int { 1 + grid * grid }
 
@@ -42,7 +46,9 @@ public struct EncoderConfiguration: Sendable, Equatable {
   /// `preprocessor_config.json`.
   package init(_ keys: JSONObject) throws(EncoderError) {
     let reader = Settings(keys: keys)
-    guard let type = keys.string("model_type"), ["dinov2", "vit"].contains(type) else {
+    let statedType = keys.string("model_type") ?? ""
+    let type = String(statedType.trimmingPrefix(Self.publishedPrefix))
+    guard ["dinov2", "vit"].contains(type) else {
       throw .badSetting(key: "model_type", expected: "dinov2 or vit")
     }
     let fixed: [(String, JSONValue)] = [
@@ -68,10 +74,14 @@ public struct EncoderConfiguration: Sendable, Equatable {
       : try reader.integer("intermediate_size", 1...8 * width)
     layers = try reader.integer("num_hidden_layers", 1...48)
     patch = try reader.integer("patch_size", 8...32)
-    guard Self.side % patch == 0 else {
-      throw .badSetting(key: "patch_size", expected: "a divisor of \(Self.side)")
+    input = type == statedType ? .standard : try reader.input()
+    guard input.side % patch == 0 else {
+      throw .badSetting(key: "patch_size", expected: "a divisor of \(input.side)")
     }
     storedGrid = try reader.integer("image_size", patch...128 * patch) / patch
+    guard input.side / patch <= 64 else {
+      throw .badSetting(key: "size", expected: "at most 64 patches")
+    }
     epsilon = try reader.number("layer_norm_eps", 1e-15...0.1)
     means =
       try reader.colours("image_mean", 0...1)
@@ -83,14 +93,21 @@ public struct EncoderConfiguration: Sendable, Equatable {
   }
 
   var keys: JSONObject {
-    [
-      "name": .string(name), "model_type": hasLayerScale ? "dinov2" : "vit",
+    let type = (isAsPublished ? Self.publishedPrefix : "") + (hasLayerScale ? "dinov2" : "vit")
+    var keys: JSONObject = [
+      "name": .string(name), "model_type": .string(type),
       "hidden_size": JSONValue(width), "num_attention_heads": JSONValue(heads),
       "intermediate_size": JSONValue(hidden), "num_hidden_layers": JSONValue(layers),
       "patch_size": JSONValue(patch), "image_size": JSONValue(storedGrid * patch),
       "layer_norm_eps": .number(epsilon), "image_mean": .array(means.map { .number($0) }),
       "image_std": .array(deviations.map { .number($0) }), "spread": .number(spread),
     ]
+    guard let scaling = input.scaling else { return keys }
+    keys["input_size"] = JSONValue(input.side)
+    keys["scaled_size"] = JSONValue(scaling.side)
+    keys["stretches"] = .bool(scaling.stretches)
+    keys["resample"] = JSONValue(scaling.filter.rawValue)
+    return keys
   }
 
   /// The names and shapes of all the encoder's tensors. The names are those of DINOv2 on the
@@ -136,6 +153,22 @@ private struct Settings {
     case .number(let number) where range.contains(number): return number
     default: throw .badSetting(key: key, expected: "\(range.lowerBound) to \(range.upperBound)")
     }
+  }
+
+  func input() throws(EncoderError) -> EncoderInput {
+    let sides = EncoderInput.sides
+    guard let scaled = try? integer("scaled_size", sides) else {
+      throw .badSetting(key: "size", expected: "\(sides.lowerBound) to \(sides.upperBound)")
+    }
+    guard let side = try? integer("input_size", sides.lowerBound...scaled) else {
+      throw .badSetting(key: "crop_size", expected: "\(sides.lowerBound) to \(scaled)")
+    }
+    guard let filter = EncoderInput.Filter(rawValue: Int(keys.integer("resample") ?? 0)) else {
+      throw .badSetting(key: "resample", expected: "1 (Lanczos), 2 (bilinear) or 3 (bicubic)")
+    }
+    return EncoderInput(
+      side: side, scaling: .init(side: scaled, stretches: keys["stretches"] == true, filter: filter)
+    )
   }
 
   /// Reads three numbers, or returns nil if the key is absent.

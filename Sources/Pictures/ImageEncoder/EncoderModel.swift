@@ -5,6 +5,17 @@ import DeepHash
 /// (docs/formats/encoder.md). Daemons hold the file, and their confined `sfmedir-reader` processes
 /// run it as a ``VisionTransformer``.
 public struct EncoderModel: Sendable {
+  /// How a model of the hub becomes an encoder.
+  public enum Form: Sendable {
+    /// With the standard input, and without the last quarter of the layers, which specialise in the
+    /// photographs of a general pretraining.
+    case shortened
+    /// With the standard input and all layers.
+    case allLayers
+    /// With all layers, and the size, scaling and normalisation of its preprocessor.
+    case published
+  }
+
   public let configuration: EncoderConfiguration
   /// The encoder's version: the SHA-256 of its file in hexadecimal.
   public let version: String
@@ -57,21 +68,27 @@ public struct EncoderModel: Sendable {
   ///   - settings: the content of `config.json`, and then that of `preprocessor_config.json` if
   ///     there is one.
   ///   - weights: the content of `model.safetensors`.
-  ///   - keepsAllLayers: whether to keep all layers of the transformer. If false, the last quarter
-  ///     is dropped, because these layers specialise in the photographs of the pretraining.
-  public init(name: String, settings: [[UInt8]], weights: [UInt8], keepsAllLayers: Bool = false)
+  ///   - form: how much of the published model the encoder keeps.
+  public init(name: String, settings: [[UInt8]], weights: [UInt8], form: Form = .shortened)
     throws(EncoderError)
   {
     var keys: JSONObject = [:]
+    var steps: JSONObject?
     for (number, bytes) in settings.enumerated() {
       let object = try Self.object(bytes, number == 0 ? "config.json" : "preprocessor_config.json")
-      if number == 0 { keys = object }
+      if number == 0 { keys = object } else { steps = object }
       for key in ["image_mean", "image_std"] { keys[key] = object[key] }
+    }
+    if form == .published {
+      guard let steps else {
+        throw .unreadable("it has no preprocessor_config.json, which says how it was published")
+      }
+      try Preprocessor(steps).add(to: &keys)
     }
     keys["name"] = .string(name)
     keys["spread"] = nil
     var configuration = try EncoderConfiguration(keys)
-    if !keepsAllLayers { configuration.layers = max(1, configuration.layers * 3 / 4) }
+    if form == .shortened { configuration.layers = max(1, configuration.layers * 3 / 4) }
     let hub = try Self.parse(weights)
     // A classifier has the encoder under a prefix.
     let prefix = ["vit.", "dinov2."].first { hub.entry(named: $0 + "layernorm.weight") != nil }

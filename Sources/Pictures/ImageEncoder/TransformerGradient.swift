@@ -6,8 +6,8 @@ import COpenBLAS
 package struct TransformerGradient: Sendable {
   private let network: VisionTransformer
 
-  package init(_ model: EncoderModel, side: Int = EncoderConfiguration.side) {
-    network = VisionTransformer(model, side: side, for: .gradient)
+  package init(_ model: EncoderModel, side: Int? = nil) {
+    network = VisionTransformer(model, side: side ?? model.configuration.input.side, for: .gradient)
   }
 
   /// Returns the gradient of a function of the transformer's output with respect to the input

@@ -31,13 +31,13 @@ public struct VisionTransformer: Sendable {
 
   /// Prepares an encoder's network for square pictures of one size.
   ///
-  /// - Parameter side: the side of the input in pixels, a multiple of that of a patch.
-  public init(
-    _ model: EncoderModel, side: Int = EncoderConfiguration.side, arithmetic: Arithmetic = .fastest
-  ) {
+  /// - Parameter side: the side of the input in pixels, a multiple of that of a patch; or nil for
+  ///   the encoder's own.
+  public init(_ model: EncoderModel, side: Int? = nil, arithmetic: Arithmetic = .fastest) {
+    let sizes = model.configuration
     // If all embeddings lie close together, rounding would move a picture away from its copies.
-    let usesIntegers = arithmetic == .fastest && model.configuration.spread >= 0.5
-    self.init(model, side: side, for: usesIntegers ? .integers : .floats)
+    let usesIntegers = arithmetic == .fastest && sizes.spread >= 0.5 && !sizes.isAsPublished
+    self.init(model, side: side ?? sizes.input.side, for: usesIntegers ? .integers : .floats)
   }
 
   init(_ model: EncoderModel, side: Int, for preparation: Preparation) {

@@ -46,6 +46,7 @@ struct DicomRendering: Sendable {
     var frame = try frame(decoded, attributes)
     frame.notes = attributes.notes
     frame.view = StandardView(set, frame: index)
+    frame.mayBeNoise = ["MR", "PT"].contains(set.string(.modality) ?? "")
     return frame
   }
 

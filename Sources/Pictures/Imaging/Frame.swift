@@ -20,6 +20,10 @@ public struct Frame: Sendable {
   /// A function that computes ``values``, or nil if they are those of ``shown``.
   var measure: (@Sendable () -> ValueImage)?
   var view: StandardView?
+  /// Whether the frame is of a modality without a fixed scale, in which noise can fill the greys.
+  var mayBeNoise = false
+  /// Whether the frame counts as CT only because its values have the peaks of air and soft tissue.
+  public internal(set) var isTakenForCT = false
   private let place: @Sendable () -> GrayImage
   private let render: @Sendable () -> ShownImage?
   private let windows: @Sendable () -> [GrayImage]?
@@ -34,6 +38,9 @@ public struct Frame: Sendable {
       measured: view.apply(to: measured), Geometry(), exclusion: exclusion,
       shown: { render()?.planes.map(view.apply) }, windows: { windows()?.map(view.apply) })
   }
+
+  /// Whether the frame is a grid of slices, of which ``standardised`` has only the middle one.
+  public var isMosaic: Bool { view?.mosaic != nil }
 
   /// Whether ``standardised`` is the frame itself.
   public var isStandard: Bool { view == nil }

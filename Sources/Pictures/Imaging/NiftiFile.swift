@@ -159,10 +159,12 @@ struct NiftiFile: FrameSource {
     let intercept = header.intercept
     let window = Window(
       center: (header.black + header.white) / 2, width: header.white - header.black)
-    return GrayPixels(
+    var frame = GrayPixels(
       width: width, height: height, values: StoredValues(bytes, format),
       rescale: { $0 * slope + intercept }, isHounsfield: isHounsfield,
       displays: window.display.map { [$0] } ?? [], isNarrow: format.bytes == 1
     ).frame(geometry, exclusion: exclusion, mayBePhotograph: false)
+    frame.isTakenForCT = isHounsfield
+    return frame
   }
 }

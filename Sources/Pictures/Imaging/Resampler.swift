@@ -11,6 +11,24 @@ import Glibc
 package enum Resampler {
   private static let fractionBits = 22
 
+  /// The filters of Pillow. Only encoders that were published with another one do not use Lanczos.
+  package enum Kernel {
+    case lanczos, bilinear, bicubic
+
+    fileprivate var radius: Double { self == .lanczos ? 3 : self == .bicubic ? 2 : 1 }
+
+    fileprivate func weight(at offset: Double) -> Double {
+      let x = abs(offset)
+      switch self {
+      case .lanczos: return lanczos3(offset)
+      case .bilinear: return max(0, 1 - x)
+      case .bicubic:
+        if x < 1 { return (1.5 * x - 2.5) * x * x + 1 }
+        return x < 2 ? -0.5 * (((x - 5) * x + 8) * x - 4) : 0
+      }
+    }
+  }
+
   /// The source positions and weights for each output position of a line.
   private struct Filter {
     /// First source position, and the range of its weights.
@@ -69,6 +87,31 @@ package enum Resampler {
       width: width, height: height, bitsPerSample: image.bitsPerSample, samples: samples)
   }
 
+  /// Returns the central square of a scaled picture, with 8 bits. The rest is never computed, so
+  /// the shape of the picture does not change the cost.
+  package static func centre(
+    _ side: Int, of image: GrayImage, scaledTo size: (width: Int, height: Int), by kernel: Kernel
+  ) -> GrayImage {
+    func central(from count: Int, to scaled: Int) -> Filter {
+      let first = (scaled - side) / 2
+      return filter(from: count, to: scaled, at: first..<first + side, kernel)
+    }
+    let white = UInt16(image.maximumValue)
+    let rows = made(side * image.height, from: image.samples) { input, output in
+      central(from: image.width, to: size.width).withTaps {
+        sfmedir_scale_across(input, image.width, image.height, $0, side, white, output)
+      }
+    }
+    let samples = made(side * side, from: rows) { input, output in
+      central(from: image.height, to: size.height).withTaps {
+        sfmedir_scale_down(input, side, $0, side, white, output)
+      }
+    }
+    return GrayImage(
+      width: side, height: side, bitsPerSample: image.bitsPerSample, samples: samples
+    ).reducedTo8Bits
+  }
+
   private static func made(
     _ count: Int, from input: [UInt16],
     _ scale: (UnsafePointer<UInt16>, UnsafeMutablePointer<UInt16>) -> Void
@@ -102,13 +145,16 @@ package enum Resampler {
     return sin(angle) / angle
   }
 
-  private static func filter(from inputCount: Int, to outputCount: Int) -> Filter {
+  private static func filter(
+    from inputCount: Int, to outputCount: Int, at positions: Range<Int>? = nil,
+    _ kernel: Kernel = .lanczos
+  ) -> Filter {
     let scale = Double(inputCount) / Double(outputCount)
     // When shrinking, widen the filter, so that it averages all source pixels of an output pixel.
     let filterScale = max(scale, 1)
-    let support = 3 * filterScale
+    let support = kernel.radius * filterScale
     var filter = Filter()
-    for position in 0..<outputCount {
+    for position in positions ?? 0..<outputCount {
       let center = (Double(position) + 0.5) * scale
       let first = max(0, Int(center - support + 0.5))
       let end = min(inputCount, Int(center + support + 0.5))
@@ -121,7 +167,7 @@ package enum Resampler {
       }
       let inverse = 1 / filterScale
       let raw = (0..<(end - first)).map {
-        lanczos3((Double($0 + first) - center + 0.5) * inverse)
+        kernel.weight(at: (Double($0 + first) - center + 0.5) * inverse)
       }
       let sum = raw.reduce(0, +)
       let one = Double(1 << fractionBits)

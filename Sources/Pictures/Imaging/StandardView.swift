@@ -4,7 +4,7 @@ import Dicom
 /// grid of a mosaic, and how the patient lay in the scanner (docs/formats/descriptor.md).
 struct StandardView: Sendable {
   private let shutter: Shutter?
-  private let mosaic: Mosaic?
+  let mosaic: Mosaic?
   /// The orientation, from 1 to 8 as in EXIF.
   private let orientation: Int
 

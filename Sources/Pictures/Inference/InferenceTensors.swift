@@ -46,7 +46,7 @@ struct InferenceInput: Sendable {
     }
     self.name = name
     self.datatype = datatype
-    side = stated[2] == -1 ? EncoderConfiguration.side : stated[2]
+    side = stated[2] == -1 ? EncoderInput.standard.side : stated[2]
     channels = stated[axis]
     isChannelLast = axis == 3
     shape = isChannelLast ? [1, side, side, channels] : [1, channels, side, side]

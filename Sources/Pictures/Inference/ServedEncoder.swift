@@ -1,12 +1,11 @@
 import Base
-import HTTPClient
 import Similarity
 
 /// An encoder that computes embeddings on an inference server, which speaks the Open Inference
 /// Protocol, version 2, over HTTP (docs/formats/encoder.md#an-inference-server). All calls block.
 ///
-/// A JSON file describes the encoder, and records its embedding of a synthetic picture. So a daemon
-/// notices if the server runs another model, even under the same name and version.
+/// A JSON file describes the encoder, and records its embeddings of six synthetic pictures. So a
+/// daemon notices if the server runs another model, even under the same name and version.
 public struct ServedEncoder: Sendable {
   /// A function that sends an HTTP request within a time limit: GET without a body, and POST with
   /// one.
@@ -24,13 +23,14 @@ public struct ServedEncoder: Sendable {
   private let url: String
   private let input: InferenceInput
   private let output: (name: String, shape: [Int])
-  private let probe: (input: [UInt8], embedding: Embedding)
+  private let probeInputs: [[UInt8]]
+  /// The known embeddings of the synthetic pictures, and the first picture of the next quick check.
+  private let probes: Locked<(embeddings: [Embedding], next: Int)>
   private let transport: Transport
 
   /// The side in pixels of the square pictures that the model takes.
   public var side: Int { input.side }
 
-  private static let maximumReplyBytes = 32 << 20
   /// The largest accepted change of the test picture's embedding, relative to the spread. Other
   /// processors and half precision move it by less.
   private static let tolerance = 0.002
@@ -46,12 +46,14 @@ public struct ServedEncoder: Sendable {
   }
 
   /// Reads the description of a served encoder from its file, without calling the server.
-  public init(file: [UInt8], transport: @escaping Transport = Self.http) throws(InferenceError) {
+  ///
+  /// - Parameter transport: what sends the requests, or nil for HTTP with the file's access.
+  public init(file: [UInt8], transport: Transport? = nil) throws(InferenceError) {
     guard file.count < 1 << 16, let all = JSONObject(parsing: file), let url = all.string("url"),
       case .object(let model) = all["model"], let name = model.string("name"),
       case .object(let input) = model["input"], case .object(let output) = model["output"],
       let spread = Double(model["spread"]?.text ?? ""), (0.001...100).contains(spread),
-      let embedding = [UInt8](hex: model.string("probe") ?? "").flatMap(Embedding.init(bytes:))
+      let embeddings = Self.probes(in: model)
     else { throw .unusable("its file is damaged; 'sfmedir admin model fetch URL' writes it") }
     self.file = file
     self.name = name
@@ -59,16 +61,27 @@ public struct ServedEncoder: Sendable {
     self.url = try Self.checked(url).url
     self.input = try InferenceInput(input)
     self.output = (output.string("name") ?? "", output.shape)
-    self.transport = transport
+    self.transport = transport ?? ServerAccess(all).transport
     version = sha256(Array(model.line.utf8)).hex
-    probe = (EncoderCalibration.input(0, side: self.input.side), embedding)
+    let side = self.input.side
+    probeInputs = EncoderCalibration.pictures.map { EncoderCalibration.input($0, side: side) }
+    probes = Locked((embeddings, 0))
+  }
+
+  private static func probes(in model: JSONObject) -> [Embedding]? {
+    let further = (model.string("further_probes") ?? "").split(separator: " ").map(String.init)
+    let texts = [model.string("probe") ?? ""] + further
+    let embeddings = texts.compactMap { [UInt8](hex: $0).flatMap(Embedding.init(bytes:)) }
+    return embeddings.count == texts.count ? embeddings : nil
   }
 
   /// Creates an encoder for the model at a URL such as `https://HOST/v2/models/NAME`. It asks the
   /// inference server for the model's input and output, runs the model on synthetic pictures, and
   /// records the results in ``file``.
-  public init(url given: String, transport: @escaping Transport = Self.http) throws(InferenceError)
+  public init(url given: String, access: ServerAccess = ServerAccess(), transport: Transport? = nil)
+    throws(InferenceError)
   {
+    let transport = transport ?? access.transport
     let (url, name) = try Self.checked(given)
     let metadata = try Self.ask(url, nil, seconds: 30, transport)
     guard let inputs = metadata.objects("inputs"), inputs.count == 1,
@@ -89,8 +102,11 @@ public struct ServedEncoder: Sendable {
         "name": .string(output), "shape": .array(answers[0].shape.map { JSONValue($0) }),
       ]),
       "spread": JSONValue(spread), "probe": .string(answers[0].picture.embedding.bytes.hex),
+      "further_probes": .string(
+        answers.dropFirst().map(\.picture.embedding.bytes.hex).joined(separator: " ")),
     ]
-    let file: JSONObject = ["url": .string(url), "model": .object(model)]
+    var file: JSONObject = ["url": .string(url), "model": .object(model)]
+    access.add(to: &file)
     try self.init(file: Array("\(file.line)\n".utf8), transport: transport)
     do { try verify(seconds: 60) } catch {
       throw error == .modelChanged ? .unusable("it gives one picture different outputs") : error
@@ -108,12 +124,31 @@ public struct ServedEncoder: Sendable {
     return answer.picture
   }
 
-  /// Checks that the inference server still runs the same model: has it embed a synthetic picture,
-  /// and compares the result with the embedding in the encoder's file. Throws `modelChanged` if
-  /// they differ by more than a small tolerance. Waits at most `seconds`.
-  public func verify(seconds: Int) throws(InferenceError) {
-    let distance = try encode(probe.input, seconds: seconds).embedding.distance(to: probe.embedding)
-    guard Double(distance) <= max(1e-4, Self.tolerance * spread) else { throw .modelChanged }
+  /// Checks that the inference server still runs the same model: has it embed the synthetic
+  /// pictures, and compares the results with the embeddings in the encoder's file. Throws
+  /// `modelChanged` if one differs by more than a small tolerance.
+  ///
+  /// - Parameters:
+  ///   - seconds: the longest wait for each picture.
+  ///   - isQuick: whether to send only two pictures. Quick checks take turns through all.
+  public func verify(seconds: Int, isQuick: Bool = false) throws(InferenceError) {
+    // A file of the first release has one embedding. The others are learned after that one fits.
+    let isLearning = probes.withLock { $0.embeddings.count } < probeInputs.count
+    var numbers = Array(probeInputs.indices)
+    if isQuick, !isLearning {
+      let first = probes.withLock { exchange(&$0.next, with: ($0.next + 2) % probeInputs.count) }
+      numbers = [first, first + 1]
+    }
+    for number in numbers {
+      let found = try encode(probeInputs[number], seconds: seconds).embedding
+      let known = probes.withLock {
+        if $0.embeddings.count == number { $0.embeddings.append(found) }
+        return $0.embeddings[number]
+      }
+      guard Double(found.distance(to: known)) <= max(1e-4, Self.tolerance * spread) else {
+        throw .modelChanged
+      }
+    }
   }
 
   private static func checked(_ url: String) throws(InferenceError) -> (url: String, name: String) {
@@ -144,24 +179,19 @@ public struct ServedEncoder: Sendable {
         "its URL must begin with https://, because pictures would cross the network unencrypted")
     }
     let reply: (status: Int, body: [UInt8])
-    do { reply = try transport(url, body, seconds) } catch { throw .unreachable("\(error)") }
+    do { reply = try transport(url, body, seconds) } catch {
+      throw error as? InferenceError ?? .unreachable("\(error)")
+    }
+    guard reply.status != 401, reply.status != 403 else {
+      throw .unusable(
+        "the server refuses access (HTTP status \(reply.status)); check the token, password or"
+          + " certificate")
+    }
     // The text of an error may repeat the pixels, so it is not passed on.
     guard reply.status == 200 else { throw .unreachable("HTTP status \(reply.status)") }
     guard let object = JSONObject(parsing: reply.body) else {
       throw .unusable("its answer is not JSON, or has NaN")
     }
     return object
-  }
-
-  /// The default way to send requests to an inference server. Pictures go to the named server only:
-  /// through no proxy, and after no redirect.
-  public static let http: Transport = { [client = HTTPClient()] url, body, seconds in
-    var request = HTTPClient.Request(body == nil ? "GET" : "POST", url)
-    request.fields = ["Content-Type: application/json", "Expect:"]
-    request.body = body.map { (BytesFile($0), 0..<UInt64($0.count)) }
-    request.isDirect = true
-    request.timeoutSeconds = seconds
-    request.silenceSeconds = seconds
-    return try client.fetch(request, maximumBytes: maximumReplyBytes)
   }
 }

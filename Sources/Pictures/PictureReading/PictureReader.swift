@@ -178,12 +178,18 @@ private struct Answer {
     if let model, request.choice != .indexed || frame.exclusion.isEmpty {
       describe(decoded.standardised.measured, by: model, in: &frame)
     }
-    if request.encoderSide > 0 {
-      let side = Int(request.encoderSide)
-      let compared = decoded.standardised.encoderImage.fitted(side: side)
+    if model != nil, request.choice != .indexed {
+      let remarks: [(Bool, PictureRemark)] = [
+        (decoded.showsOnlyNoise, .onlyNoise), (decoded.isMosaic, .middleTile),
+        (decoded.isTakenForCT, .takenForCt),
+      ]
+      frame.remarks = remarks.filter(\.0).map(\.1)
+    }
+    if let input = request.encoderInput {
+      let compared = input.pixels(of: decoded.standardised.encoderImage)
       encoderInputs += compared
       if request.encodesAsShown {
-        shownInputs += decoded.isStandard ? compared : decoded.encoderImage.fitted(side: side)
+        shownInputs += decoded.isStandard ? compared : input.pixels(of: decoded.encoderImage)
       }
     }
     if request.previewSide > 0, reply.frames.isEmpty {

@@ -18,19 +18,24 @@ public struct ReadJob: Sendable {
   ///   - frames: the indices of the frames from 0, if `choice` is `listed` or `samples`.
   ///   - model: the network that computes each frame's hash code and descriptor, or nil for none.
   ///   - previewSide: the longest side of a preview in pixels, or 0 for no preview.
-  ///   - encoderSide: the side of the encoder's input in pixels, or 0 if no such input is wanted.
+  ///   - encoderInput: the kind of input that each frame gives, or nil if none is wanted.
   ///   - encodesAsShown: whether each frame gives a second input, ``Reading/Picture/shownInput``.
   ///   - withValues: whether the preview has the file's pixel values, without a display window.
   public init(
     _ choice: FrameChoice, frames: [UInt32] = [], model: HashModel? = nil, previewSide: Int = 0,
-    encoderSide: Int = 0, encodesAsShown: Bool = false, withValues: Bool = false
+    encoderInput: EncoderInput? = nil, encodesAsShown: Bool = false, withValues: Bool = false
   ) {
     self.model = model
     encoder = nil
     request = ReaderRequest(
       choice: choice, frames: Set(frames).sorted(), withModel: model != nil,
-      previewSide: UInt32(clamping: previewSide), encoderSide: UInt32(clamping: encoderSide),
+      previewSide: UInt32(clamping: previewSide),
+      encoderSide: UInt32(clamping: encoderInput?.side ?? 0),
       withValues: withValues, encodesAsShown: encodesAsShown)
+    request.scaling = encoderInput?.scaling.map {
+      InputScaling(
+        side: UInt32($0.side), stretches: $0.stretches, filter: UInt32($0.filter.rawValue))
+    }
   }
 
   /// Creates a job that returns the decompressed samples (pixel values) of DICOM frames.
@@ -95,5 +100,18 @@ public struct ReadJob: Sendable {
     var job = self
     job.request.digestKey = key
     return job
+  }
+}
+
+extension ReaderRequest {
+  /// The kind of input that the request asks for, if any.
+  var encoderInput: EncoderInput? {
+    guard encoderSide > 0 else { return nil }
+    let scaling = scaling.map {
+      EncoderInput.Scaling(
+        side: Int($0.side), stretches: $0.stretches,
+        filter: EncoderInput.Filter(rawValue: Int($0.filter)) ?? .lanczos)
+    }
+    return EncoderInput(side: Int(encoderSide), scaling: scaling)
   }
 }

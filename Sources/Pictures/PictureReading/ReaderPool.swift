@@ -48,6 +48,8 @@ public final class ReaderPool: Sendable {
     let duty: Duty
     /// The process once it has started. Only the task that has taken the reader uses it.
     var process: ReaderProcess?
+    /// The version of its encoder. It keeps the first one, because loading another takes seconds.
+    var encoder: String?
 
     init(_ duty: Duty) { self.duty = duty }
 
@@ -140,6 +142,7 @@ public final class ReaderPool: Sendable {
         try duty == .files ? $0.load(model) : $0.load(encoder)
       }
       guard loaded != nil else { return }
+      if duty == .encoder { reader.encoder = encoder?.version }
       idle.withLock { $0.append(reader) }
     }
   }
@@ -274,7 +277,7 @@ public final class ReaderPool: Sendable {
     defer { place?.leave() }
     let turn = duty == .files ? try await waitForUsualReader() : nil
     defer { turn?.leave() }
-    let reader = takeReader(for: duty, isFresh: isFresh)
+    let reader = takeReader(for: duty, encoder: job.encoder?.version, isFresh: isFresh)
     let reading = try await run(on: reader) { [self] process in
       try process.load(job.model)
       try process.load(job.encoder)
@@ -292,18 +295,25 @@ public final class ReaderPool: Sendable {
     return reading
   }
 
-  private func takeReader(for duty: Duty, isFresh: Bool) -> Reader {
+  private func takeReader(for duty: Duty, encoder: String? = nil, isFresh: Bool) -> Reader {
     let waiting = idle.withLock { idle in
-      idle.lastIndex { !isFresh && $0.duty == duty }.map { idle.remove(at: $0) }
+      let usable = idle.indices.filter { !isFresh && idle[$0].duty == duty }
+      let best =
+        usable.last { encoder == nil || idle[$0].encoder == encoder }
+        ?? usable.last { idle[$0].encoder == nil }
+      return best.map { idle.remove(at: $0) }
     }
-    return waiting ?? Reader(duty)
+    let reader = waiting ?? Reader(duty)
+    reader.encoder = encoder ?? reader.encoder
+    return reader
   }
 
   /// Keeps a reader for later files, unless it has had enough of them.
   private func keep(_ reader: Reader) {
     guard reader.process?.files ?? .max < Self.filesPerReader else { return }
     idle.withLock { idle in
-      if idle.count(where: { $0.duty == reader.duty }) < quickPlaces { idle.append(reader) }
+      let alike = idle.count { $0.duty == reader.duty && $0.encoder == reader.encoder }
+      if alike < quickPlaces { idle.append(reader) }
     }
   }
 

@@ -15,6 +15,8 @@ public struct Reading: Sendable {
     public let storedSize: (width: UInt32, height: UInt32)
     public let bitsPerSample: UInt8
     public let exclusion: Exclusion?
+    /// What a search with this picture does not compare, or only presumes.
+    public let queryRemarks: [PictureRemark]
     /// The picture's hash code and descriptor. It is nil if the ``ReadJob`` has no hash network. It
     /// is also nil for a frame that is excluded from searches, if the job decodes the frames to
     /// index (`FrameChoice.indexed`).
@@ -213,6 +215,7 @@ extension Reading.Picture {
     size = (Int(given.width), Int(given.height))
     storedSize = (given.storedWidth, given.storedHeight)
     exclusion = Exclusion(rawValue: given.exclusion)
+    queryRemarks = [.onlyNoise, .middleTile, .takenForCt].filter(given.remarks.contains)
     guard let model = job.model, job.request.choice != .indexed || exclusion == nil else { return }
     try require(given.canvas.count == PictureReader.canvasBytes)
     try require(given.outputs.count == model.codeBits)

@@ -69,6 +69,8 @@ public struct EncodedPicture: Sendable {
   private let tokens: [Float]
   /// The mean of the encoder's output tokens for the picture's patches.
   package let mean: [Float]
+  /// The part of the picture that the patches cover, or nil if they cover its whole square.
+  var window: Window?
 
   /// Whether the encoder has given an output for each of several patches (small squares) of the
   /// picture, so that regions of the picture can be compared.
@@ -110,19 +112,26 @@ public struct EncodedPicture: Sendable {
   /// How a rectangle differs from the whole picture: the mean of its patch tokens, minus that of
   /// all.
   /// - Parameters:
-  ///   - across: the rectangle's edges, as fractions of the input's side.
+  ///   - across: the rectangle's edges, as fractions of the square of the fitted picture.
   /// - Returns: [width].
   func contrast(across: Range<Double>, down: Range<Double>) -> [Float] {
-    func shares(_ range: Range<Double>) -> [Float] {
-      (0..<grid).map { patch in
-        let part = range.clamped(
-          to: Double(patch) / Double(grid)..<Double(patch + 1) / Double(grid))
+    func shares(_ range: Range<Double>, in covered: Range<Double>?) -> [Float] {
+      let covered = covered ?? 0..<1
+      func edge(_ patch: Int) -> Double {
+        covered.lowerBound + (covered.upperBound - covered.lowerBound) * Double(patch)
+          / Double(grid)
+      }
+      return (0..<grid).map { patch in
+        let part = range.clamped(to: edge(patch)..<edge(patch + 1))
         return Float((part.upperBound - part.lowerBound) / (range.upperBound - range.lowerBound))
       }
     }
-    var sums = mean.map { -$0 }
-    let columns = shares(across)
-    for (row, rowShare) in shares(down).enumerated() where rowShare > 0 {
+    let columns = shares(across, in: window?.across)
+    let rows = shares(down, in: window?.down)
+    // What the encoder has not seen differs in nothing.
+    let seen = window == nil ? 1 : columns.reduce(0, +) * rows.reduce(0, +)
+    var sums = mean.map { -seen * $0 }
+    for (row, rowShare) in rows.enumerated() where rowShare > 0 {
       for (column, share) in columns.enumerated() where share > 0 {
         let first = (1 + row * grid + column) * width
         for at in 0..<width { sums[at] += rowShare * share * tokens[first + at] }

@@ -37,7 +37,7 @@ extension EncoderModel {
     // The spread is part of the file, which must not depend on the processor.
     let network = VisionTransformer(self, arithmetic: .floats)
     let embeddings = try EncoderCalibration.pictures.map { index throws(EncoderError) in
-      let input = EncoderCalibration.input(index, side: EncoderConfiguration.side)
+      let input = EncoderCalibration.input(index, side: configuration.input.side)
       guard let picture = EncodedPicture(tokens: network.tokens(of: input), configuration) else {
         throw .uselessOutput
       }

@@ -72,7 +72,8 @@ public struct RegionQuery: Sendable {
   public init(_ area: Area, of size: Size, in picture: EncodedPicture?) {
     precondition(area.fits(size), "\(area) is not inside \(size)")
     bounds = Bounds(area, of: size)
-    guard let picture, picture.hasPatches else { return }
+    guard let picture, picture.hasPatches, picture.covers(across: bounds.across, down: bounds.down)
+    else { return }
     direction = PatchCells(picture).direction(across: bounds.across, down: bounds.down)
     let values = picture.contrast(across: bounds.across, down: bounds.down).folded(
       to: PatchCells.signs)

@@ -18,6 +18,10 @@ public struct Search: Sendable {
     public let embedding: Embedding
     let spread: Float
     let weighting: Weighting
+    /// The slot of the encoder, if the index has embeddings of several.
+    public var slot: UInt8?
+    /// The query's embeddings by further encoders, whose pictures the search also ranks.
+    public var others: [Encoded] = []
 
     public init(_ embedding: Embedding, spread: Double, weighting: Weighting = .both) {
       self.embedding = embedding
@@ -47,9 +51,11 @@ public struct Search: Sendable {
     public var hasNothingAlike = false
   }
 
-  private let pictures: DescriptorSet
-  private let query: DescriptorQuery
-  private let scope: SearchScope
+  let pictures: DescriptorSet
+  let query: DescriptorQuery
+  let scope: SearchScope
+  /// The searches among the pictures of further encoders.
+  var others: [(search: Search, encoded: Encoded)] = []
 
   /// The number of the nearest pictures of each ranking that the guard and the examples see.
   static let shortlist = 1024
@@ -73,6 +79,7 @@ public struct Search: Sendable {
   public func nearest(
     _ limit: Int, oneFor unit: ResultUnit, encoded: Encoded? = nil, isGuarded: Bool = true
   ) -> Result {
+    guard others.isEmpty else { return nearestOfAll(limit, unit, encoded, isGuarded: isGuarded) }
     let scan = Scan(pictures, query, encoded, scope)
     func robust() -> Result {
       let matches = scan.distances.nearest(.descriptors, limit, unit).map(scan.match)

@@ -9,6 +9,13 @@ public struct PictureProperties: Sendable, Equatable {
   /// ``SearchScope`` can rank pictures with chosen flags last.
   public var traits: UInt8
 
+  /// The slot of the encoder whose embedding the picture has, or waits for. It takes the upper four
+  /// bits of ``traits``. Embeddings of different slots cannot be compared.
+  public var encoder: UInt8 {
+    get { traits >> 4 }
+    set { traits = traits & 0x0F | newValue << 4 }
+  }
+
   public init(series: UInt32 = 0, plane: UInt8 = 0, traits: UInt8 = 0) {
     self.series = series
     self.plane = plane
@@ -79,6 +86,8 @@ public struct SearchScope: Sendable {
   /// The number of the series whose pictures the search leaves out, or nil. It keeps the query's
   /// own series out of the results.
   public var omittedSeries: UInt32?
+  /// The encoders whose pictures the search compares. Bit n is set if it admits the slot n.
+  public var encoders = UInt16.max
   /// The descriptors' distance at or above which a penalised picture without an embedding is last.
   private static let penaltyThreshold: UInt32 = 30_000
 
@@ -99,6 +108,7 @@ public struct SearchScope: Sendable {
 
   var admitsAll: Bool {
     series == nil && planes == .max && omittedPatient == nil && omittedSeries == nil
+      && encoders == .max
   }
   func isPenalised(_ place: PictureProperties) -> Bool { place.traits & penalisedTraits != 0 }
 
@@ -113,6 +123,7 @@ public struct SearchScope: Sendable {
   func admits(_ place: PictureProperties, patient: UInt64) -> Bool {
     planes >> UInt64(place.plane) & 1 == 1 && series?.contains(place.series) != false
       && patient != omittedPatient && place.series != omittedSeries
+      && encoders >> UInt16(place.encoder) & 1 == 1
   }
 }
 

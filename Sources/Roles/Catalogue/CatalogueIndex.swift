@@ -15,8 +15,9 @@ import Words
 /// memory must be discarded after an error. An index in PostgreSQL throws `IndexDatabaseFailed` and
 /// stays usable.
 package actor CatalogueIndex {
-  /// The model of the queries, and the encoder whose embeddings the index keeps, or 0.
+  /// The model of the queries, and the id of `encoders`, whose embeddings the index keeps.
   private let coding: Coding
+  private let encoders: EncoderTable
   private let lists: WordLists
   /// The index's tables in PostgreSQL, or nil if the index is embedded in this process.
   package nonisolated let tables: SharedTables?
@@ -43,8 +44,9 @@ package actor CatalogueIndex {
 
   package init(
     coding: Coding, lists: WordLists = .builtIn, in database: IndexDatabase? = nil,
-    savedIn folder: IndexFolder? = nil
+    savedIn folder: IndexFolder? = nil, encoders: EncoderTable = EncoderTable()
   ) {
+    self.encoders = encoders
     self.folder = folder
     self.lists = lists
     self.coding = coding
@@ -161,6 +163,8 @@ package actor CatalogueIndex {
     {
       progress.labels.regroup()
     }
+    // The object's labels may now belong to the head of another encoder.
+    if encoders.all.count > 1, old?.flags.contains(.toEmbed) == true { progress.labels.regroup() }
     try engine.removePictures(of: id, isKnown: old != nil)
     if old != nil || record == nil { (engine as? PostgreSQLEngine)?.noteRemoval(of: id) }
     if let old { try catalogue.remove(id, old, from: &progress.counts) }
@@ -215,16 +219,15 @@ package actor CatalogueIndex {
     let place = PictureProperties(
       series: series, plane: Condition.number(ofPlane: dicom.plane), traits: Traits(dicom).rawValue)
     let patient = try engine.hash([view.record.site, view.lineage.patient.description])
-    let pictures = OpenedPictures(view, at: place, patient: patient, coding: coding)
+    let pictures = OpenedPictures(view, at: place, patient: patient, coding: coding, encoders)
     entry.failures = pictures.failures
     guard !pictures.entries.isEmpty, try engine.insert(pictures.entries) else {
       entry.failures += pictures.entries.count
       return entry
     }
     entry.flags.insert(.searchable)
-    let stored = view.record.coding
-    if stored.model != coding.model { entry.flags.insert(.toRecode) }
-    if coding.encoder != 0, stored.encoder != coding.encoder { entry.flags.insert(.toEmbed) }
+    if view.record.coding.model != coding.model { entry.flags.insert(.toRecode) }
+    if encoders.awaitsEmbeddings(view, isOwn: object.isOwn) { entry.flags.insert(.toEmbed) }
     for picture in pictures.entries where picture.embedding != nil && !view.isWithheld {
       labels[picture.file] = object.layout.id(of: UInt32(picture.file)).map {
         object.labels(of: $0)
@@ -361,12 +364,12 @@ package actor CatalogueIndex {
   package var labelStamps: [String: LabelLedger.Stamp] { progress.labels.stamps }
 
   /// Returns the examples from which a head for a label key is fitted: the pictures that have an
-  /// embedding and such a label. Objects are read in the order of their random ids, until
-  /// `Head.maximumPictures` is reached.
+  /// embedding of the encoder in `slot`, and such a label. Objects are read in the order of their
+  /// random ids, until `Head.maximumPictures` is reached.
   ///
   /// - Returns: the version of the key's labels, the pictures, and the label value of each class;
   ///   or nil if ``labelStamps`` lacks the key.
-  package func labelledPictures(of key: String) throws -> (
+  package func labelledPictures(of key: String, slot: UInt8 = 0) throws -> (
     stamp: LabelLedger.Stamp, pictures: [LabelledPicture], values: [String]
   )? {
     guard let stamp = labelStamps[key] else { return nil }
@@ -382,7 +385,7 @@ package actor CatalogueIndex {
       guard let next = page.last?.id else { break }
       last = next.bytes
       for case (let id?, let classes) in page where pictures.count < Head.maximumPictures {
-        for entry in try engine.pictures(of: id) {
+        for entry in try engine.pictures(of: id) where entry.place.encoder == slot {
           guard let embedding = entry.embedding, let value = classes.ofFile[entry.file] else {
             continue
           }
@@ -485,16 +488,4 @@ package actor CatalogueIndex {
       [.integer(study)]
     ) { _ in true } ?? false
   }
-}
-
-extension CatalogueIndex {
-  package init(
-    for models: ModelSet, lists: WordLists, in database: IndexDatabase? = nil,
-    savedIn folder: IndexFolder? = nil
-  ) {
-    let coding = Coding(
-      codeSpace: models.model.codeSpace, model: models.model.id, encoder: models.encoder?.id ?? 0)
-    self.init(coding: coding, lists: lists, in: database, savedIn: folder)
-  }
-
 }

@@ -2,6 +2,7 @@ import Cases
 import Dicom
 import Enrollment
 import ImagePipeline
+import Imaging
 import Messages
 import RPC
 import Similarity
@@ -13,6 +14,9 @@ struct Facet: Hashable, Sendable {
     /// A key of an attribute's value; and an attribute whose value has not been read yet.
     case attribute, uncompared
     case patient, name, labelKey, label, consented, searchable, finding
+    /// A series that searches know only by its key slices; and one that they omit as a mask,
+    /// although its modality does not say so.
+    case severalSlices, presumedMask
     /// The id of a patient, a study or a series. Another site can claim any id, so own and foreign
     /// ids are different kinds.
     case ownID, foreignID
@@ -69,6 +73,9 @@ struct Facet: Hashable, Sendable {
     ]
     facets += stated.filter { !$1.isEmpty }.map { Facet($0, $1) }
     facets += file.findingPatientIDs.map { Facet(.patient, $0) }
+    if metadata.noCase == Exclusion.mask.description, dicom.modality != "SEG" {
+      facets.append(Facet(.presumedMask))
+    }
     if let years = dicom.ageYears {
       facets += [Facet(.age, "\(years)"), Facet(.ageDecade, "\(years / 10)")]
     }

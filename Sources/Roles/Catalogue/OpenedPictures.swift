@@ -19,9 +19,9 @@ package struct SearchedPictures: Sendable {
     for query: DescriptorQuery, _ encoded: Search.Encoded?, count: Int, of unit: ResultUnit,
     examples: [Feedback.Example] = []
   ) async throws -> Search {
-    let pictures = try await source(
-      CandidateQuery(query, encoded, examples: examples, in: scope, count: count, of: unit))
-    return Search(pictures, for: query, in: scope)
+    try await Search(
+      for: CandidateQuery(query, encoded, examples: examples, in: scope, count: count, of: unit),
+      from: source)
   }
 }
 
@@ -38,7 +38,14 @@ struct OpenedPictures {
   ///
   /// - Parameter patient: a secret hash of site and id, so that no site can hide the pictures of
   ///   another one behind its own.
-  init(_ view: CaseView, at place: PictureProperties, patient: Int64, coding: Coding) {
+  init(
+    _ view: CaseView, at place: PictureProperties, patient: Int64, coding: Coding,
+    _ encoders: EncoderTable
+  ) {
+    // An object keeps the embeddings of any known encoder until it gets those of its own.
+    let slot = encoders.slot(of: view.record.coding.encoder)
+    var place = place
+    place.encoder = slot ?? encoders.slot(ofModality: view.summary.common?.dicom?.modality ?? "")
     let cipher = view.pictureCipher()
     for picture in view.visiblePictures.prefix(Self.maximumCount) {
       guard let descriptor = cipher.descriptor(of: picture) else {
@@ -51,7 +58,9 @@ struct OpenedPictures {
           object: view.id, file: UInt16(picture.file), frame: picture.frame,
           descriptor: isComparable ? descriptor : descriptor.withoutContent,
           patient: UInt64(bitPattern: patient), place: place,
-          embedding: cipher.embedding(of: picture, encoder: coding.encoder)))
+          embedding: slot.flatMap {
+            cipher.embedding(of: picture, encoder: encoders.all[Int($0)].id)
+          }))
     }
   }
 }

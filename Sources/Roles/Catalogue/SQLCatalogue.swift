@@ -241,6 +241,7 @@ final class SQLCatalogue {
     let reports = try reports.hashes(ofSeries: number, own: rows.map(\.reports))
     if !reports.isEmpty { terms.facets.insert(Facet(.labelKey, Label.report)) }
     if entry.slices > 0 { terms.facets.insert(Facet(.searchable)) }
+    if entry.slices > 1 { terms.facets.insert(Facet(.severalSlices)) }
     let date = min(UInt32(first.metadata?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
     let position = SeriesPosition.all(on: date).upperBound - number
     let counted = FilterTally.values(of: first, isOwn: centralObject.isOwn, labels: terms.applying)

@@ -21,7 +21,8 @@ struct HeadExamples: Sendable {
 
   /// Collects the labelled pictures from the owner's records. Withheld patients are left out.
   init(for head: HeadQuestion, at owner: ImageOwner) async throws {
-    guard let encoder = owner.models.encoder, encoder.version.hasPrefix(head.encoder) else {
+    let encoders = owner.models.encoders.all
+    guard let encoder = encoders.first(where: { $0.version.hasPrefix(head.encoder) }) else {
       report.obstacle =
         "\(owner.identity.node) does not use the encoder \(head.encoder.prefix(16))"
       return

@@ -51,7 +51,8 @@ public final class ImageOwner: Sendable {
   /// Wakes the rewriting worker when officers may have erased files.
   let erasures = Wakeup()
   let recentFiles: RecentFiles
-  let furtherSlices = FurtherSlices()
+  let furtherSlices: FurtherSlices
+  let encoderSurvey = EncoderSurvey()
   let outdatedSeries = OutdatedSeries()
   let waitingReports = WaitingReports()
   let pixels = PixelQueue()
@@ -87,6 +88,7 @@ public final class ImageOwner: Sendable {
     self.master = master
     self.limits = limits
     recentFiles = RecentFiles(maximumBytes: limits.recentBytes)
+    furtherSlices = FurtherSlices(folder: limits.slicesFolder)
     self.rules = rules
     self.pseudonymises = pseudonymises
     self.takesSynthetic = takesSynthetic

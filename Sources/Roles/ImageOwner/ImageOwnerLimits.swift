@@ -8,6 +8,9 @@ public struct ImageOwnerLimits: Sendable {
   /// The folder in which uploaded files above `wholeFileBytes` wait, encrypted, until they are
   /// stored.
   public var spoolFolder = "/var/tmp"
+  /// The folder that names the series whose key slices must be chosen again, or nil if a restart
+  /// may forget them.
+  public var slicesFolder: String?
   /// The number of processors to use. The limits on concurrent uploads and on confined readers are
   /// derived from it.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))

@@ -17,6 +17,7 @@ extension NodeDaemon {
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
+    let furtherPaths = try file.absolutePathsByKey("encoders")
     let detectorFolder =
       try file.optionalAbsolutePath("text_detector") ?? TextDetector.packagedFolder
     let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)
@@ -31,7 +32,8 @@ extension NodeDaemon {
     }
     try file.finish()
     @Sendable func load() throws -> ((ModelSet, TextDetector?), summary: String) {
-      let models = try ModelSet(modelPath: modelPath, encoderPath: encoderPath)
+      let models = try ModelSet(
+        modelPath: modelPath, encoderPath: encoderPath, furtherPaths: furtherPaths)
       try ReaderPool.check()
       // The weights may not have been fetched yet. Damaged ones are an error.
       let detector =
@@ -89,6 +91,7 @@ extension ImageOwnerLimits {
   fileprivate init(_ file: ConfigurationFile, spoolFolder: String) throws(ConfigurationError) {
     self.init()
     self.spoolFolder = spoolFolder
+    slicesFolder = spoolFolder + "/key-slices"
     wholeFileBytes = try file.integer(
       "whole_file_bytes", default: wholeFileBytes, in: (1 << 20)...(448 << 20))
     workers = try file.integer("workers", default: workers, in: 1...1024)

@@ -215,7 +215,7 @@ public final class ImageUser: Sendable {
     arrivals.start(on: workers, at: self)
     damage.start(on: workers)
     opener.start(on: workers)
-    models.encoder?.watch(on: workers)
+    models.encoders.watch(on: workers)
     workers.start(Worker("lists", every: .seconds(45), after: .seconds(45), priority: .utility)) {
       try await self.openValueRows()
       return .idle
@@ -299,11 +299,11 @@ public final class ImageUser: Sendable {
 
   /// Returns the heads and their statuses from the ``HeadKeeper``. During the initial fill there
   /// are none.
-  func heads(of snapshot: IndexSnapshot, waits: Bool = false) async
+  func heads(of snapshot: IndexSnapshot, waits: Bool = false, slot: UInt8? = nil) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
     guard snapshot.isComplete else { return ([], []) }
-    return await headKeeper.current(of: snapshot.index, models, waits: waits)
+    return await headKeeper.current(of: snapshot.index, models, waits: waits, slot: slot)
   }
 
   private static func sources(leader: ServiceClient, any: ServiceClient?) -> [IndexKeeper.Source] {

@@ -263,6 +263,7 @@ struct SeriesListing {
 
   private func features(of series: SeriesEntry, number: UInt32) async throws -> [SliceFeatures] {
     var all: [SliceFeatures] = []
+    let encoders = view.access.user.models.encoders.all
     let leaving = try await leavingFiles(of: series, number: number)
     try await view.forEachObject(ofSeries: number) { object in
       for picture in try await index.pictures(of: object.id) where all.count < Self.maximumFeatures
@@ -270,10 +271,12 @@ struct SeriesListing {
         guard let file = object.namedFile(UInt32(picture.file)),
           leaving == nil || leaving?[file.entry.fileID] != nil
         else { continue }
+        let encoder = picture.embedding.map { _ in encoders[Int(picture.place.encoder)].version }
         all.append(
           SliceFeatures(
             fileID: file.entry.fileID, frameNumber: picture.frame &+ 1,
-            descriptorValues: picture.descriptor.bytes, embedding: picture.embedding?.bytes ?? []))
+            descriptorValues: picture.descriptor.bytes, embedding: picture.embedding?.bytes ?? [],
+            encoder: String(encoder?.prefix(16) ?? "")))
       }
       return object.visibleFiles
     }

@@ -19,6 +19,7 @@ extension NodeDaemon {
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
+    let furtherPaths = try file.absolutePathsByKey("encoders")
     func paths(_ key: String, _ paths: [String]) throws -> [String] {
       if paths.allSatisfy({ $0.hasPrefix("/") }) { return paths }
       throw file.invalid(key, "each path must begin with /")
@@ -41,7 +42,8 @@ extension NodeDaemon {
     try file.finish()
     @Sendable func load() throws -> ((ModelSet, WordLists), summary: String) {
       let models = try ModelSet(
-        modelPath: modelPath, encoderPath: encoderPath, headPaths: headPaths)
+        modelPath: modelPath, encoderPath: encoderPath, furtherPaths: furtherPaths,
+        headPaths: headPaths)
       try ReaderPool.check()
       let lists = try WordLists.reading(listPaths)
       let languages = ", word lists for \(lists.languageNames.joined(separator: " and "))"

@@ -39,6 +39,9 @@ extension PictureRemark {
     case .regionIgnored: "region_ignored"
     case .exampleIgnored: "example_ignored"
     case .nearlyConstant: "nearly_constant"
+    case .onlyNoise: "only_noise"
+    case .middleTile: "middle_tile"
+    case .takenForCt: "taken_for_ct"
     default: "remark_\(rawValue)"
     }
   }

@@ -1,6 +1,8 @@
 import Base
+import Cases
 import ImageEncoder
 import Keys
+import Messages
 import RPC
 import Similarity
 
@@ -8,34 +10,44 @@ import Similarity
 /// (docs/design/models.md). They change only with a restart.
 public struct ModelSet: Sendable {
   public let model: HashModel
-  /// The pretrained encoder that computes embeddings, if there is one. Without it, searches compare
-  /// only descriptors, and stored embeddings stay as they are.
-  public let encoder: PictureEncoder?
+  /// The pretrained encoders that compute embeddings. Without any, searches compare only
+  /// descriptors, and stored embeddings stay as they are.
+  public let encoders: EncoderTable
+  /// The default encoder, if there is one.
+  public var encoder: PictureEncoder? { encoders.all.first }
   /// The heads that were learned across sites, from the files in the setting `pooled_heads`.
-  /// Invariant: all are for the encoder, and no two have the same label key.
+  /// Invariant: each is for one of the encoders, and no two have the same label key.
   public private(set) var pooledHeads: [Head] = []
+  /// The slot of each pooled head's encoder, by the head's key.
+  public private(set) var slotOfPooledHead: [String: UInt8] = [:]
 
   private static let maximumHeadBytes = 16 << 20
 
   public init(_ model: HashModel, encoder: EncoderModel? = nil) {
-    self.model = model
-    self.encoder = encoder.map(PictureEncoder.init)
+    self.init(model, encoders: EncoderTable(encoder.map(PictureEncoder.init)))
   }
 
-  /// Reads the files of the network for hash codes (`modelPath`), of the encoder for embeddings
-  /// (`encoderPath`), and of the heads that were learned across sites. Blocks on the disk.
+  public init(_ model: HashModel, encoders: EncoderTable) {
+    self.model = model
+    self.encoders = encoders
+  }
+
+  /// Reads the files of the network for hash codes (`modelPath`), of the default encoder
+  /// (`encoderPath`), of the setting `encoders` (`furtherPaths`), and of the heads that were learned
+  /// across sites. Blocks on the disk.
   ///
   /// There is no encoder if its path is nil or its file is missing, because it may not have been
   /// downloaded yet. A damaged file is an error.
-  public init(modelPath: String, encoderPath: String?, headPaths: [String] = []) throws {
+  public init(
+    modelPath: String, encoderPath: String?, furtherPaths: [String: [String]] = [:],
+    headPaths: [String] = []
+  ) throws {
     model = try HashModel(path: modelPath)
-    encoder = try encoderPath.flatMap {
-      try Runtime.disk.contains($0) ? PictureEncoder.reading($0) : nil
-    }
-    for path in headPaths { pooledHeads.append(try readHead(path)) }
+    encoders = try EncoderTable(standardPath: encoderPath, paths: furtherPaths)
+    for path in headPaths { try addHead(path) }
   }
 
-  private func readHead(_ path: String) throws(RPCError) -> Head {
+  private mutating func addHead(_ path: String) throws(RPCError) {
     func unusable(_ reason: String) -> RPCError {
       RPCError(.noModel, "the pooled head \(path) cannot be used: \(reason)")
     }
@@ -46,15 +58,17 @@ public struct ModelSet: Sendable {
     } catch {
       throw unusable("\(error)")
     }
-    guard encoder?.version.hasPrefix(pooled.encoder) == true else {
+    guard let slot = encoders.all.firstIndex(where: { $0.version.hasPrefix(pooled.encoder) }) else {
+      let own = encoders.all.map { $0.version.prefix(16) }.joined(separator: ", ")
       throw unusable(
         "it needs the encoder \(pooled.encoder.prefix(16)), but the daemon has"
-          + " \(encoder?.version.prefix(16) ?? "none")")
+          + " \(own.isEmpty ? "none" : own)")
     }
     guard !pooledHeads.contains(where: { $0.key == pooled.head.key }) else {
       throw unusable("'pooled_heads' names another head for the label \(pooled.head.key)")
     }
-    return pooled.head
+    pooledHeads.append(pooled.head)
+    slotOfPooledHead[pooled.head.key] = UInt8(slot)
   }
 
   /// Throws if the cluster does not list the code space of the hash network, because the masters
@@ -74,6 +88,7 @@ public struct ModelSet: Sendable {
   public var summary: String {
     "model \(model.version), codes of \(model.codeBits) bits, code space \(model.codeSpace), "
       + (encoder.map { "encoder \($0.name)" } ?? "no encoder")
+      + encoders.further.map { ", encoder \($0.name) for \($0.use)" }.joined()
       + pooledHeads.map { ", pooled head \($0.key)" }.joined()
   }
 }

@@ -59,7 +59,8 @@ public struct NodeStatus: Sendable {
     if let encoder = models.encoder {
       reply.encoderName = encoder.name
       reply.encoderVersion = encoder.version
-      reply.encoderProblem = encoder.problem?.description ?? ""
+      reply.encoderProblem = models.encoders.problem
+      reply.furtherEncoders = models.encoders.further
     }
     do throws(RPCError) {
       try await link.require(context)

@@ -42,7 +42,8 @@ extension Safetensors {
 
   private func tiny(allLayers: Bool = false) throws -> EncoderModel {
     try EncoderModel(
-      name: "tiny", settings: [Array(settings.utf8)], weights: weights, keepsAllLayers: allLayers)
+      name: "tiny", settings: [Array(settings.utf8)], weights: weights,
+      form: allLayers ? .allLayers : .shortened)
   }
 
   @Test(arguments: [42, 70, 112]) func tinyNetworkMatchesTheReference(side: Int) throws {

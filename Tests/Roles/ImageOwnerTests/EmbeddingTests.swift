@@ -53,7 +53,8 @@ import Testing
   @Test func oneDecodingGivesASecondInputOnlyForATurnedPicture() throws {
     func picture(_ orientation: String) throws -> Reading.Picture {
       let file = slice(1, [DicomTag(0x0020, 0x0037, .ds): orientation]).file()
-      let job = ReadJob(.middle, previewSide: 8, encoderSide: 32, encodesAsShown: true)
+      let job = ReadJob(
+        .middle, previewSide: 8, encoderInput: .init(side: 32), encodesAsShown: true)
       return try PictureReader.read(file, job).picture
     }
     let upright = try picture(#"1\0\0\0\1\0"#)

@@ -24,6 +24,10 @@ package enum QueryRemarks {
         + " parts of pictures"
     case .nearlyConstant:
       "\(name): almost a single shade of grey, so similar pictures cannot be told apart"
+    case .onlyNoise:
+      "\(name): it shows only noise, so the results say nothing; choose another slice"
+    case .middleTile: "\(name): a mosaic, of which only the middle tile was compared"
+    case .takenForCt: "\(name): it states no modality, and was compared as CT because of its values"
     default: nil
     }
   }
@@ -43,7 +47,7 @@ package enum QueryRemarks {
   /// incomplete. `name` is how the warnings refer to the query's picture.
   package static func warnings(_ summary: QuerySummary, of name: String) -> [String] {
     var lines = summary.remarks.compactMap { text($0, of: name) }
-    if !summary.byCode, summary.rankedFiles < summary.storedFiles {
+    if summary.unindexedFiles > 0 {
       lines.append(
         "the index is incomplete: only \(summary.rankedFiles) of \(summary.storedFiles) "
           + "files were compared"
@@ -85,9 +89,10 @@ package enum QueryRemarks {
 
   /// Returns one or two lines that tell the person how to interpret the results of a search.
   package static func note(_ summary: QuerySummary) -> String {
-    guard let head = summary.head else { return appearanceOnly }
+    let caution = ([appearanceOnly] + summary.notComparedNotes).joined(separator: "\n")
+    guard let head = summary.head else { return caution }
     let values = head.byDescriptors ? "" : "the plausible values of "
-    return "\(appearanceOnly)\nGrouped by \(values)the label \(printable(head.key)). The number of"
+    return "\(caution)\nGrouped by \(values)the label \(printable(head.key)). The number of"
       + " cases is no vote; --no-head lists only the nearest."
   }
 }

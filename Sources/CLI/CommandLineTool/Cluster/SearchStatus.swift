@@ -46,20 +46,31 @@ extension NodeStatusReply {
       filesToEmbed == 0
       ? "all files are embedded" : "\(Units.count(filesToEmbed, "file")) to embed"
     return ["encoder of \(node): \(encoderName) (\(encoderVersion.prefix(16))); \(backlog)"]
+      + furtherEncoders.map {
+        "encoder of \(node) for \($0.use): \($0.name) (\($0.version.prefix(16)))"
+      }
       + heads.map { "head \($0.key) of \(node): \($0.text)" }
   }
 
   /// Names each kind of file in which two daemons differ.
   func differences(from other: NodeStatusReply) -> [String] {
     let settings = [("model", \Self.modelVersion), ("encoder", \Self.encoderVersion)]
-    return settings.filter { self[keyPath: $1] != other[keyPath: $1] }.map { setting, _ in
+    let lines = settings.filter { self[keyPath: $1] != other[keyPath: $1] }.map { setting, _ in
       "\(node) and \(other.node) have different \(setting)s; set '\(setting)' to the same file"
     }
+    // Former encoders embed nothing, so only users need them.
+    let tables = [self, other].map { $0.furtherEncoders.filter { !$0.modalities.isEmpty } }
+    guard tables[0] != tables[1] else { return lines }
+    return lines + [
+      "\(node) and \(other.node) have different encoders for some modality; give 'encoders' the"
+        + " same files"
+    ]
   }
 
   func addSearchFacts(to line: inout JSONObject) {
     line["encoder"] = .string(encoderName)
     line["encoder_version"] = .string(encoderVersion)
+    if !furtherEncoders.isEmpty { line["encoders"] = encodersJSON }
     if !encoderProblem.isEmpty { line["encoder_problem"] = .string(encoderProblem) }
     line["files_to_recode"] = JSONValue(filesToRecode)
     line["series_to_derive"] = JSONValue(seriesToDerive)

@@ -263,6 +263,7 @@ struct QueryCommand: ClusterCommand {
       summary["head"] = .string(querySummary.head?.key ?? "")
       summary["by_descriptors"] = .bool(querySummary.head?.byDescriptors ?? false)
       summary["files_to_embed"] = JSONValue(querySummary.filesToEmbed)
+      summary["not_compared"] = querySummary.notComparedJSON
       summary["ranked_files"] = JSONValue(querySummary.rankedFiles)
       summary["stored_files"] = JSONValue(querySummary.storedFiles)
       summary["unreadable_pictures"] = JSONValue(querySummary.unreadablePictures)

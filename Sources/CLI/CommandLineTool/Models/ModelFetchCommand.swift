@@ -14,12 +14,17 @@ struct ModelFetchCommand: ToolCommand {
       SHA-256, and converts it. Without a network, name a folder with its config.json and \
       model.safetensors. The model must have the layout of DINOv2 or of a plain ViT.
 
+      It then runs at 224 pixels with three quarters of its layers, which suits models of \
+      photographs. With --as-published it keeps all layers, and the size, scaling and \
+      normalisation of its preprocessor_config.json. Use that for a medical model.
+
       A URL names a model on your own inference server, such as Triton, KServe or MLServer. The \
       file then has only its address and its fingerprint. That server sees the pixels of all key \
       slices and queries (docs/use/search.md), so it needs https://, except on this machine.
 
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
-      configuration of owners and users (docs/operate/change-the-model.md).
+      configuration of owners and users, or 'encoders' for single modalities \
+      (docs/operate/change-the-model.md).
 
       With --text-detector it gets the two ONNX files of PP-OCRv4 instead, from the hub or a \
       folder, and checks their SHA-256. 'sfmedir dev up' finds them by itself, or in the folder \
@@ -30,6 +35,7 @@ struct ModelFetchCommand: ToolCommand {
         sfmedir admin model fetch
         sfmedir admin model fetch --text-detector
         sfmedir admin model fetch google/vit-base-patch16-224 --out vit.safetensors
+        sfmedir admin model fetch microsoft/rad-dino --as-published --out chest.safetensors
         sfmedir admin model fetch https://gpu.example/v2/models/chest --out chest.json
 
       JSON: one line {"type":"encoder"} with path, name, version, size_bytes; or \
@@ -62,8 +68,44 @@ struct ModelFetchCommand: ToolCommand {
       "The digest of model.safetensors (default: the published one).", valueName: "hex"))
   var sha256: String?
 
+  @Flag(help: "Keep all layers, and the model's own picture size and normalisation.")
+  var asPublished = false
+
+  @Option(help: ArgumentHelp("For a URL: a file with a bearer token.", valueName: "file"))
+  var tokenFile: String?
+
+  @Option(help: ArgumentHelp("For a URL: a file with NAME:PASSWORD.", valueName: "file"))
+  var passwordFile: String?
+
+  @Option(
+    help: ArgumentHelp("For a URL: a client certificate with its key, as PEM.", valueName: "file"))
+  var certificateFile: String?
+
+  @Option(help: ArgumentHelp("For a URL: the server's authority, as PEM.", valueName: "file"))
+  var authorityFile: String?
+
+  private var access: ServerAccess {
+    var access = ServerAccess()
+    access.tokenFile = tokenFile?.absolutePath
+    access.passwordFile = passwordFile?.absolutePath
+    access.certificateFile = certificateFile?.absolutePath
+    access.authorityFile = authorityFile?.absolutePath
+    return access
+  }
+
   func validate() throws {
     let source = source ?? ""
+    if asPublished, textDetector || ServedEncoder.isURL(source) {
+      throw ValidationError("--as-published takes neither --text-detector nor a URL")
+    }
+    // The default file must keep its version, or all stored pictures would be embedded anew.
+    if asPublished, out == nil { throw ValidationError("--as-published needs --out") }
+    if access != ServerAccess(), !ServedEncoder.isURL(source) {
+      throw ValidationError("only a URL takes a token, a password or certificates")
+    }
+    if tokenFile != nil, passwordFile != nil {
+      throw ValidationError("give either --token-file or --password-file")
+    }
     if textDetector, sha256 != nil || source.contains("://") {
       throw ValidationError("--text-detector takes neither --sha256 nor a URL")
     }
@@ -90,7 +132,7 @@ struct ModelFetchCommand: ToolCommand {
   {
     let server: ServedEncoder
     do {
-      server = try await blocking { try ServedEncoder(url: source) }
+      server = try await blocking { [access] in try ServedEncoder(url: source, access: access) }
     } catch let error as InferenceError {
       guard case .unreachable = error else { throw CommandFailure(.badInput, "\(error)") }
       throw CommandFailure(
@@ -117,7 +159,8 @@ struct ModelFetchCommand: ToolCommand {
       return try await describeServer(source, in: out, output)
     }
     let path = out ?? EncoderSource.cachedPath
-    let model = try await EncoderSource.fetch(source, digest: sha256, to: path, output)
+    let model = try await EncoderSource.fetch(
+      source, digest: sha256, form: asPublished ? .published : .shortened, to: path, output)
     output.emit([
       "type": "encoder", "path": .string(path), "name": .string(model.configuration.name),
       "version": .string(model.version), "size_bytes": JSONValue(model.file.count),
@@ -126,6 +169,10 @@ struct ModelFetchCommand: ToolCommand {
     output.print(
       "encoder \(printable(sizes.name)): \(sizes.layers) layers of width \(sizes.width),"
         + " \(sizes.multiplyAdds / 1_000_000) million multiply-adds for a picture")
+    output.print("it compares \(sizes.input.text)")
+    if !asPublished, sizes.name != EncoderSource.standardName {
+      output.print("--as-published would keep all its layers and its own picture size")
+    }
     output.print(
       "\(printable(path)): version \(model.version.prefix(16)),"
         + " \(Units.bytes(UInt64(model.file.count)))"

@@ -53,7 +53,7 @@ struct AttackObjective {
       configuration: file.configuration, parameters: file.parameters, height: file.side,
       width: file.side, lanes: 1)
     toCanvas = Fitting(size, into: Self.side)
-    toEncoder = Fitting(size, into: EncoderConfiguration.side)
+    toEncoder = Fitting(size, into: EncoderInput.standard.side)
     lumas = channels == 1 ? [1] : [0.299, 0.587, 0.114]
   }
 

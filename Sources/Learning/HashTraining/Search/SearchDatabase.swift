@@ -114,7 +114,7 @@ struct SearchDatabase: Sendable {
   }
 
   func encoded(_ query: Described, head: Head? = nil) -> Search.Encoded? {
-    let usual: Search.Weighting = networks.encoder?.model == nil ? .embeddings : .both
+    let usual = Search.Weighting(of: networks.encoder?.model)
     return query.embedding.map {
       Search.Encoded(
         $0, spread: networks.spread,
@@ -189,19 +189,19 @@ package struct SearchNetworks: Sendable {
   package struct Encoder: Sendable {
     package let name: String
     let version: String
-    let side: Int
+    let input: EncoderInput
     let spread: Double
     let encode: @Sendable ([UInt8]) throws -> EncodedPicture?
     /// The encoder's model if it runs in this process, or nil if an inference server runs it.
     package private(set) var model: EncoderModel?
 
     package init(
-      name: String, version: String, side: Int, spread: Double,
+      name: String, version: String, input: EncoderInput, spread: Double,
       encode: @escaping @Sendable ([UInt8]) throws -> EncodedPicture?
     ) {
       self.name = name
       self.version = version
-      self.side = side
+      self.input = input
       self.spread = spread
       self.encode = encode
     }
@@ -210,7 +210,7 @@ package struct SearchNetworks: Sendable {
       let network = VisionTransformer(model)
       let sizes = model.configuration
       self.init(
-        name: sizes.name, version: model.version, side: EncoderConfiguration.side,
+        name: sizes.name, version: model.version, input: sizes.input,
         spread: sizes.spread
       ) {
         EncodedPicture(tokens: network.tokens(of: $0), sizes)
@@ -234,11 +234,13 @@ package struct SearchNetworks: Sendable {
   }
 
   private func input(of picture: QueryPicture) -> [UInt8] {
-    ShownImage(planes: picture.planes).fitted(side: encoder?.side ?? EncoderConfiguration.side)
+    (encoder?.input ?? .standard).pixels(of: ShownImage(planes: picture.planes))
   }
 
   func encode(_ picture: QueryPicture) throws -> EncodedPicture? {
-    try encoder?.encode(input(of: picture))
+    guard let encoder else { return nil }
+    return try encoder.encode(input(of: picture))?
+      .showing(encoder.input, of: (picture.measured.width, picture.measured.height))
   }
 
   func describe(_ picture: QueryPicture, caches: Bool = false) throws -> SearchDatabase.Described {

@@ -144,6 +144,9 @@ struct NearestRows {
     if scope.planes != .max {
       rules.append("plane = ANY (\(list((0..<64).filter { scope.planes >> $0 & 1 == 1 })))")
     }
+    if scope.encoders != .max {
+      rules.append("traits / 16 = ANY (\(list((0..<16).filter { scope.encoders >> $0 & 1 == 1 })))")
+    }
     let omitted = [
       ("patient", scope.omittedPatient), ("series", scope.omittedSeries.map(UInt64.init)),
     ]

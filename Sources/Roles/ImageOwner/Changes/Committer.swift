@@ -139,11 +139,9 @@ struct Committer: Sendable {
           commit.hasRemovalBudget = context.hasRemovalBudget
           commit.removalBudget = UInt64(budget)
         }
-        return try await send(commit)
-      }
-      for row in rows where row.content.labels.contains(where: { $0.box != nil }) {
-        SeriesID(row.facts.parent).map(owner.furtherSlices.noteChange)
-        owner.newObjects.signal()
+        return try await owner.furtherSlices.changing(
+          draft.seriesWithOtherSlices(after: rows), choosesAgain: true, at: owner
+        ) { try await send(commit) }
       }
       owner.outdatedSeries.note(rows)
       if draft.keepsTypedRows { owner.waitingReports.note(rows, storing: record) }

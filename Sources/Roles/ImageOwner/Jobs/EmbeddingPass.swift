@@ -13,15 +13,15 @@ struct EmbeddingPass: Sendable {
   private struct Work: Sendable {
     let view: CaseView
     let keySlices: [PictureIndex]
+    let encoder: PictureEncoder
   }
 
   let owner: ImageOwner
-  let encoder: PictureEncoder
 
   /// The embeddings that each reader computes between two commits. A restart loses at most these.
   private static let framesBetweenCommits = 8
 
-  /// The number of readers that embed at once. Each holds a copy of the encoder.
+  /// The number of readers that embed at once. Each holds a copy of an encoder.
   private var readers: Int { min(owner.limits.workers, 8) }
 
   /// Embeds the series of the records, and returns how many objects the masters have accepted. An
@@ -45,17 +45,25 @@ struct EmbeddingPass: Sendable {
           return frames < limit
         }
         queue.removeFirst(step.count)
-        // The embeddings of another model must not be stored under this one's version.
-        try await encoder.verify()
-        let embedded = try await perform(step)
-        try await encoder.verify()
-        // Only a change of the encoder counts as a re-coding: it may mean that owners have
-        // different models.
-        let isNewEncoder = step.contains { $0.view.record.coding.encoder != encoder.id }
-        done += try await isNewEncoder ? owner.setNewCodes(embedded) : owner.setCodes(embedded)
+        for encoder in owner.models.encoders.all {
+          done += try await embed(step.filter { $0.encoder === encoder }, by: encoder)
+        }
       }
     }
     return done
+  }
+
+  private func embed(_ step: [Work], by encoder: PictureEncoder) async throws -> Int {
+    // A server that fails must not stop the other encoders. Its worker reports the problem.
+    guard !step.isEmpty, encoder.problem == nil else { return 0 }
+    // The embeddings of another model must not be stored under this one's version.
+    try await encoder.verify(isQuick: true)
+    let embedded = try await perform(step)
+    try await encoder.verify()
+    // Only a change of the encoder counts as a re-coding: it may mean that owners have different
+    // models.
+    let isNewEncoder = step.contains { $0.view.record.coding.encoder != encoder.id }
+    return try await isNewEncoder ? owner.setNewCodes(embedded) : owner.setCodes(embedded)
   }
 
   private func open(_ record: ObjectRecord) async -> CaseView? {
@@ -65,16 +73,21 @@ struct EmbeddingPass: Sendable {
     }
   }
 
-  /// Returns the objects whose embeddings are not those of the chosen key slices and this encoder.
-  private func plan(_ views: [CaseView]) -> [Work] {
-    zip(views, KeySlices.chosen(among: views, encoder: encoder.id)).compactMap { view, chosen in
-      let present = view.record.pictures.filter { !$0.sealedEmbedding.isEmpty }.map(\.index)
-      return view.record.coding.encoder == encoder.id && present.sorted() == chosen
-        ? nil : Work(view: view, keySlices: chosen)
+  /// Returns the objects whose embeddings are not those of the chosen key slices and their encoder.
+  private func plan(_ series: [CaseView]) -> [Work] {
+    let table = owner.models.encoders
+    return table.all.flatMap { encoder in
+      let views = series.filter { table.encoder(for: $0) === encoder }
+      return zip(views, KeySlices.chosen(among: views, encoder: encoder.id)).compactMap {
+        view, chosen -> Work? in
+        let present = view.visiblePictures.filter { !$0.sealedEmbedding.isEmpty }.map(\.index)
+        return view.record.coding.encoder == encoder.id && present.sorted() == chosen
+          ? nil : Work(view: view, keySlices: chosen, encoder: encoder)
+      }
     }
   }
 
-  private func perform(_ step: ArraySlice<Work>) async throws -> [RecodedObject] {
+  private func perform(_ step: [Work]) async throws -> [RecodedObject] {
     var results: [RecodedObject] = []
     try await withThrowingTaskGroup(of: RecodedObject?.self) { group in
       for (number, work) in step.enumerated() {
@@ -82,7 +95,7 @@ struct EmbeddingPass: Sendable {
         group.addTask {
           do {
             return try await owner.coder(of: work.view, for: .embedding)
-              .embedded(work.keySlices, by: encoder)
+              .embedded(work.keySlices, by: work.encoder)
           } catch {
             owner.damage.note(error, of: "object \(work.view.id)")
             logFailure(error, work.view.record)

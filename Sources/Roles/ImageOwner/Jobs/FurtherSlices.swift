@@ -4,44 +4,123 @@ import Inference
 import Messages
 import RPC
 
-/// Makes the marked slices of a series searchable, and its middle one, however its files were
-/// grouped into objects (docs/design/geometry.md).
+/// Makes the marked slices of a series searchable, its middle one, and those that replace removed
+/// ones, however its files were grouped into objects (docs/design/geometry.md).
+///
+/// The masters cannot know which series need this. So each has an empty file in a folder, from
+/// before its change until its slices are done, and a restarted daemon continues with these.
 struct FurtherSlices: Sendable {
-  /// The series that have got a further object or box, with the number of failed attempts.
-  private let waiting = Locked<[SeriesID: Int]>([:])
+  private struct Work {
+    var failures = 0
+    /// Whether the embeddings may be wrong even if no descriptor is missing.
+    var choosesAgain: Bool
+  }
+
+  private struct State {
+    var waiting: [SeriesID: Work] = [:]
+    /// The number of commits in flight for each series.
+    var changing: [SeriesID: Int] = [:]
+    var hasReadFolder = false
+  }
+
+  private let state = Locked(State())
+  private let folder: String?
+  /// Orders the creation and the removal of files.
+  private let files = Locked(())
 
   private static let maximumWaiting = 100_000
   private static let maximumAttempts = 5
 
-  func noteChange(of series: SeriesID) {
-    waiting.withLock { if $0.count < Self.maximumWaiting { $0[series] = 0 } }
+  init(folder: String?) { self.folder = folder }
+
+  /// Runs a commit after which the slices of these series must be looked at. That holds after an
+  /// error too, because the commit may have succeeded.
+  ///
+  /// - Parameter choosesAgain: whether the commit can change the choice among described slices.
+  func changing<Value>(
+    _ series: Set<SeriesID>, choosesAgain: Bool = false, at owner: ImageOwner,
+    by commit: () async throws -> Value
+  ) async rethrows -> Value {
+    let noted = state.withLock { state in
+      guard state.waiting.count < Self.maximumWaiting else { return Set<SeriesID>() }
+      for one in series { state.changing[one, default: 0] += 1 }
+      return series
+    }
+    if noted.isEmpty { return try await commit() }
+    defer {
+      state.withLock { state in
+        for one in noted {
+          state.changing[one] = state.changing[one].flatMap { $0 > 1 ? $0 - 1 : nil }
+          let earlier = state.waiting[one]?.choosesAgain == true
+          state.waiting[one] = Work(choosesAgain: choosesAgain || earlier)
+        }
+      }
+      owner.newObjects.signal()
+    }
+    await save(noted)
+    return try await commit()
   }
 
-  /// Tries once to describe the missing slices of each waiting series. Until that succeeds,
-  /// searches find a series by the neighbours of its middle slice.
-  func describe(at owner: ImageOwner) async throws {
-    for series in waiting.withLock({ Array($0.keys) }) {
-      // A retry waits until the inference server works again.
-      if owner.models.encoder?.problem != nil, waiting.withLock({ $0[series] }) != 0 { continue }
-      let failures = waiting.withLock { $0.removeValue(forKey: series) } ?? 0
-      do { try await describe(series, at: owner, isRetry: failures > 0) } catch {
-        try Task.checkCancellation()
-        if error is InferenceError {
-          waiting.withLock { $0[series] = max(1, failures) }
-        } else if failures + 1 < Self.maximumAttempts {
-          waiting.withLock { $0[series] = failures + 1 }
-        } else {
-          owner.logger.warning(
-            "a slice of a series cannot be made searchable",
-            metadata: ["series": "\(series)", "reason": "\(error)"])
+  /// Creates the files of these series. A full disk must not stop the commit, so errors are ignored.
+  private func save(_ series: Set<SeriesID>) async {
+    guard let folder else { return }
+    await blocking {
+      files.withLock { _ in
+        _ = try? Runtime.disk.createDirectory(folder, mode: 0o700)
+        for one in series {
+          _ = try? Runtime.disk.open("\(folder)/\(one.bytes.hex)", mode: .createNew)
         }
       }
     }
   }
 
-  private func describe(_ series: SeriesID, at owner: ImageOwner, isRetry: Bool) async throws {
+  /// Removes the file of a series, unless the series has changed again.
+  private func forget(_ series: SeriesID) async {
+    guard let folder else { return }
+    await blocking {
+      files.withLock { _ in
+        guard state.withLock({ $0.waiting[series] == nil && $0.changing[series] == nil }) else {
+          return
+        }
+        try? Runtime.disk.remove("\(folder)/\(series.bytes.hex)")
+      }
+    }
+  }
+
+  private func readFolder() async {
+    guard let folder, !state.withLock({ exchange(&$0.hasReadFolder, with: true) }) else { return }
+    let names = await blocking { (try? Runtime.disk.listDirectory(folder)) ?? [] }
+    let found = names.compactMap { [UInt8](hex: $0).flatMap { SeriesID($0) } }
+    state.withLock { for series in found { $0.waiting[series] = Work(choosesAgain: true) } }
+  }
+
+  /// Tries once to describe the missing slices of each waiting series. Until that succeeds,
+  /// searches find a series by its other slices.
+  func describe(at owner: ImageOwner) async throws {
+    await readFolder()
+    for series in state.withLock({ Array($0.waiting.keys) }) {
+      guard let work = state.withLock({ $0.waiting.removeValue(forKey: series) }) else { continue }
+      do { try await describe(series, at: owner, choosesAgain: work.choosesAgain) } catch {
+        try Task.checkCancellation()
+        // An outage of the masters or of an inference server is no fault of the series.
+        let isOutage = error is InferenceError || RPCError(answering: error).code == .unavailable
+        let failures = work.failures + (isOutage ? 0 : 1)
+        if failures < Self.maximumAttempts {
+          state.withLock { $0.waiting[series] = Work(failures: failures, choosesAgain: true) }
+          if isOutage, !(error is InferenceError) { return }
+          continue
+        }
+        owner.logger.warning(
+          "a slice of a series cannot be made searchable",
+          metadata: ["series": "\(series)", "reason": "\(error)"])
+      }
+      await forget(series)
+    }
+  }
+
+  private func describe(_ series: SeriesID, at owner: ImageOwner, choosesAgain: Bool) async throws {
     var objects = try await owner.searchableObjects(of: series, withAllFiles: true)
-    var hasChanged = isRetry || objects.contains { !KeySlices.marked(in: $0).isEmpty }
+    var hasChanged = choosesAgain
     for _ in 0...KeySlices.maximum {
       guard let (object, index) = KeySlices.undescribed(among: objects) else { break }
       try await owner.yieldToUploads()
@@ -54,9 +133,25 @@ struct FurtherSlices: Sendable {
       hasChanged = true
       objects = try await owner.searchableObjects(of: series, withAllFiles: true)
     }
-    guard hasChanged, let encoder = owner.models.encoder else { return }
-    if let problem = encoder.problem { throw problem }
+    guard hasChanged || objects.contains(where: { !KeySlices.marked(in: $0).isEmpty }) else {
+      return
+    }
+    if let problem = objects.compactMap({ owner.models.encoders.encoder(for: $0)?.problem }).first {
+      throw problem
+    }
     // The series may have left the backlog of embeddings already.
-    _ = try await EmbeddingPass(owner: owner, encoder: encoder).run(objects.prefix(1).map(\.record))
+    _ = try await EmbeddingPass(owner: owner).run(objects.prefix(1).map(\.record))
+  }
+}
+
+extension Draft {
+  /// Returns the series whose key slices these rows can change: by a box, or by removing or
+  /// restoring some files.
+  func seriesWithOtherSlices(after rows: [PlainRow]) -> Set<SeriesID> {
+    let changing = rows.filter { row in
+      row.content.labels.contains { $0.box != nil }
+        || row.name.kind == .object && row.facts.removed != before(row.name).facts.removed
+    }
+    return Set(changing.compactMap { SeriesID($0.facts.parent) })
   }
 }

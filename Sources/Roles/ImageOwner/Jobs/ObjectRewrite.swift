@@ -45,12 +45,12 @@ struct ObjectRewrite {
       RowVersion(kind: .object, id: $0.view.id.bytes, version: $0.present.version)
     }
     let committer = Committer(.store, at: owner, .background(seconds: 600))
-    _ = try await owner.rows.sealing(versions(for: object, committer.command)) {
-      try await committer.put(
-        object, PutObjectHeader(record: object.record, commit: $0, replaces: replaced))
+    _ = try await owner.furtherSlices.changing([sources[0].view.lineage.series], at: owner) {
+      try await owner.rows.sealing(versions(for: object, committer.command)) {
+        try await committer.put(
+          object, PutObjectHeader(record: object.record, commit: $0, replaces: replaced))
+      }
     }
-    owner.furtherSlices.noteChange(of: sources[0].view.lineage.series)
-    owner.newObjects.signal()
     owner.logger.info(
       "objects written anew",
       metadata: ["objects": "\(sources.count)", "files": "\(object.record.fileCount)"])

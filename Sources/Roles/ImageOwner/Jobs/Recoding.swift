@@ -10,7 +10,7 @@ import RPC
 /// Gives stored objects the codes and embeddings of the present models (docs/design/models.md).
 ///
 /// The masters know which objects are left, so a restarted daemon continues without a state of its
-/// own. Only the series that wait in ``FurtherSlices`` are forgotten.
+/// own. ``FurtherSlices`` and ``EncoderSurvey`` find what the masters cannot know.
 extension ImageOwner {
   /// The site's files whose codes or embeddings are not those of its models.
   struct Backlog: Sendable {
@@ -37,11 +37,12 @@ extension ImageOwner {
     var lastUpload = uploads.lastEnd
     let worker = Worker(
       "re-code", every: .seconds(10), wakeOn: newObjects, backoff: backoff, priority: .utility)
-    models.encoder?.watch(on: workers, recovered: newObjects)
+    models.encoders.watch(on: workers, recovered: newObjects)
     workers.start(worker) { [self] in
       if lastUpload != uploads.lastEnd { try await yieldToUploads() }
       lastUpload = uploads.lastEnd
       guard runsJobs() else {
+        encoderSurvey.pause()
         // No other owner knows the further slices of this one's uploads.
         try await furtherSlices.describe(at: self)
         return .idle
@@ -57,7 +58,7 @@ extension ImageOwner {
           "objects re-coded or embedded", metadata: ["count": "\(done)", "left": "\(left)"])
       }
       // A series with a file that fails is planned again in each pass, which is no progress.
-      let advances = exchange(&leftBefore, with: left) != left && done > 0
+      let advances = exchange(&leftBefore, with: left) != left && done > 0 || encoderSurvey.goesOn
       stalls = advances || left == 0 ? 0 : stalls + 1
       if stalls > 0, case let count = backlog.withLock({ $0.filesToRecode }), count > 0 {
         throw RPCError(.failedPrecondition, "files that cannot be re-coded: \(count); see the log")
@@ -72,37 +73,50 @@ extension ImageOwner {
     var done = 0
     try await furtherSlices.describe(at: self)
     for coding in try await countCodes() where needsCodes(coding) || needsEmbeddings(coding) {
-      guard needsCodes(coding) || models.encoder?.problem == nil else { continue }
+      let canEmbed = models.encoders.all.contains {
+        $0.problem == nil && models.encoders.embeds(by: $0.id)
+      }
+      guard needsCodes(coding) || canEmbed else { continue }
       let request = ListRecordsRequest(selection: .coding(coding), limit: Self.recordsInPage)
       try await yieldToUploads()
       try await forEachPage(request) { page in
         try await furtherSlices.describe(at: self)
-        let records = recodings.withLock { counts in
-          page.filter { counts[ObjectID($0.objectID)] != Self.maximumRecodings }
-        }
-        if records.count < page.count {
-          logger.warning("codes keep changing back; give all owners of the site the same models")
-        }
+        let records = stillRecodable(page)
         if needsCodes(coding) {
           done += try await recode(records)
-        } else if let encoder = models.encoder {
-          done += try await EmbeddingPass(owner: self, encoder: encoder).run(records)
+        } else {
+          done += try await EmbeddingPass(owner: self).run(records)
         }
         try await countCodes()
         return true
       }
     }
+    if models.encoders.dependsOnModality {
+      done += try await encoderSurvey.step(at: self)
+      try await countCodes()
+    }
     return (done, backlog.withLock { $0.files })
+  }
+
+  /// Returns the records that this process has not re-coded too often.
+  func stillRecodable(_ all: [ObjectRecord]) -> [ObjectRecord] {
+    let records = recodings.withLock { counts in
+      all.filter { counts[ObjectID($0.objectID)] != Self.maximumRecodings }
+    }
+    if records.count < all.count {
+      logger.warning("codes keep changing back; give all owners of the site the same models")
+    }
+    return records
   }
 
   private func needsCodes(_ coding: Coding) -> Bool { coding.model != models.model.id }
 
   private func needsEmbeddings(_ coding: Coding) -> Bool {
-    models.encoder.map { $0.id != coding.encoder } ?? false
+    models.encoder != nil && !models.encoders.embeds(by: coding.encoder)
   }
 
   func updateBacklog(_ counts: [CodingCount]) {
-    var left = Backlog()
+    var left = Backlog(filesToEmbed: encoderSurvey.backlog(in: counts, of: models.encoders))
     for count in counts {
       guard let coding = count.coding else { continue }
       // The limit keeps a master's numbers from overflowing the sums.

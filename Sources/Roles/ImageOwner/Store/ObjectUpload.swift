@@ -131,13 +131,12 @@ struct ObjectUpload {
     let object = try await seal(new.map(\.file), namesake: namesake, reusing: earlier)
     sealed = (object, namesake)
     let objection = placement.place(object)
-    let shadowBytes = try await committer.commit(draft, with: object)
+    let growsSeries = placement.hasStoredFiles && !object.record.pictures.isEmpty
+    let shadowBytes = try await owner.furtherSlices.changing(
+      growsSeries ? [placement.lineage.series] : [], at: owner
+    ) { try await committer.commit(draft, with: object) }
     // With a namesake, the stored form differs from that of these files.
     if namesake.isEmpty { owner.keepForJobs(new.map(\.file), of: object.record) }
-    if placement.hasStoredFiles, !object.record.pictures.isEmpty {
-      owner.furtherSlices.noteChange(of: placement.lineage.series)
-      owner.newObjects.signal()
-    }
     let collection = draft[RowName(.object, object.record.objectID)].facts.collection
     committer.context.audit(detail: "in \(collection.isEmpty ? "default" : collection)")
     return replies + answers(for: new, in: object, placement, shadowBytes, objection ?? "")

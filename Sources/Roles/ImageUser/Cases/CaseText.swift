@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Enrollment
 import ImagePipeline
 import Imaging
@@ -34,8 +35,11 @@ enum CaseText {
       .regionIgnored: "The region was not compared.",
       .noEncoder: "Less accurate: no encoder.",
       .encoderFailed: "Less accurate: the encoder has failed.",
+      .onlyNoise: "The query shows only noise.",
+      .middleTile: "Only the middle tile of the mosaic was compared.",
     ]
-    notes += summary.remarks.compactMap { texts[$0] }
+    notes += summary.remarks.compactMap { texts[$0] } + summary.notComparedNotes
+    if summary.unindexedFiles > 0 { notes.append("The index is incomplete; cases may be missing.") }
     if summary.filesToRecode > 0 { notes.append("Cases of another model may be missing.") }
     if summary.filesToEmbed > 0 { notes.append("New pictures were compared only roughly.") }
     if let head = summary.head {

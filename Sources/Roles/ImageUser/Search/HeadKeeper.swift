@@ -5,12 +5,13 @@ import Messages
 import RPC
 import Similarity
 
-/// Fits a head for each label key of the index, and again when its labels change
+/// Fits a head for each label key and encoder of the index, and again when its labels change
 /// (docs/design/heads.md).
 actor HeadKeeper {
   private struct Fit {
     let stamp: LabelLedger.Stamp
-    let result: Result<Head, Head.TooFewLabels>
+    /// The result for each encoder, by its slot.
+    let results: [Result<Head, Head.TooFewLabels>]
   }
 
   private var fits: [String: Fit] = [:]
@@ -23,22 +24,31 @@ actor HeadKeeper {
   /// Returns the present heads, and starts the fits that are due. A head never outlives the removal
   /// of one of its pictures.
   ///
-  /// - Parameter waits: also waits briefly for the new fit of a key that has an older head.
+  /// - Parameters:
+  ///   - waits: also waits briefly for the new fit of a key that has an older head.
+  ///   - slot: the encoder whose heads are wanted, or nil for all.
   /// - Returns: the heads, with pooled ones in the place of the site's own, and a status for each
   ///   key.
-  func current(of index: CatalogueIndex, _ models: ModelSet, waits: Bool = false) async
+  func current(
+    of index: CatalogueIndex, _ models: ModelSet, waits: Bool = false, slot: UInt8? = nil
+  ) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
-    let pooled = models.pooledHeads
-    guard let encoder = models.encoder else { return ([], []) }
+    let pooled = models.pooledHeads.filter {
+      slot == nil || models.slotOfPooledHead[$0.key] == slot
+    }
+    let spreads = models.encoders.all.map(\.spread)
+    if spreads.isEmpty { return ([], []) }
     let deadline = Instant.now + Self.maximumWait
     while true {
-      let stamps = await index.labelStamps.filter { key, _ in !pooled.contains { $0.key == key } }
+      let stamps = await index.labelStamps.filter { key, _ in
+        spreads.count > 1 || models.slotOfPooledHead[key] == nil
+      }
       fits = fits.filter { $1.stamp.withdrawals == stamps[$0]?.withdrawals }
       let due = stamps.keys.filter { fits[$0]?.stamp != stamps[$0] }.sorted()
       if !due.isEmpty, !isFitting, .now >= nextFit {
         isFitting = true
-        Task { await fit(due, of: index, spread: encoder.spread) }
+        Task { await fit(due, of: index, spreads: spreads) }
       }
       let isWorthWaiting =
         due.contains { waits || fits[$0] == nil } && (isFitting || nextFit < deadline)
@@ -47,7 +57,9 @@ actor HeadKeeper {
       {
         continue
       }
-      let own = stamps.keys.sorted().map { key in (key, fits[key]?.result) }
+      let own = stamps.keys.sorted().flatMap { key in
+        results(of: key, slot: slot, besides: models.slotOfPooledHead[key]).map { (key, $0) }
+      }
       return (
         pooled + own.compactMap { try? $1?.get() },
         pooled.map(HeadStatus.init)
@@ -62,19 +74,39 @@ actor HeadKeeper {
     }
   }
 
-  private func fit(_ keys: [String], of index: CatalogueIndex, spread: Double) async {
+  /// Returns a key's heads, or else one reason why it has none, which is nil before its first fit.
+  ///
+  /// - Parameter pooled: the slot in which a pooled head replaces the site's own.
+  private func results(of key: String, slot: UInt8?, besides pooled: UInt8?)
+    -> [Result<Head, Head.TooFewLabels>?]
+  {
+    if let slot, slot == pooled { return [] }
+    guard let all = fits[key]?.results else { return pooled == nil ? [nil] : [] }
+    let wanted = zip(UInt8(0)..., all).filter { $0.0 == slot ?? $0.0 && $0.0 != pooled }.map(\.1)
+    let heads = wanted.filter { (try? $0.get()) != nil }
+    return heads.isEmpty && (pooled == nil || slot != nil) ? Array(wanted.prefix(1)) : heads
+  }
+
+  private func fit(_ keys: [String], of index: CatalogueIndex, spreads: [Double]) async {
     let start = Instant.now
     for key in keys {
-      guard let (stamp, pictures, values) = try? await index.labelledPictures(of: key) else {
-        continue
-      }
-      // A fit takes seconds, so it must not hold a thread that calls share.
-      let result = await blocking {
-        Result { () throws(Head.TooFewLabels) in
-          try Head(key: key, pictures, spread: spread) { values[$0] }
+      var first: LabelLedger.Stamp?
+      var results: [Result<Head, Head.TooFewLabels>] = []
+      for (slot, spread) in zip(UInt8(0)..., spreads) {
+        guard let (stamp, pictures, values) = try? await index.labelledPictures(of: key, slot: slot)
+        else { break }
+        first = first ?? stamp
+        // A fit takes seconds, so it must not hold a thread that calls share.
+        let result = await blocking {
+          Result { () throws(Head.TooFewLabels) in
+            try Head(key: key, pictures, spread: spread) { values[$0] }
+          }
         }
+        results.append(result)
       }
-      fits[key] = Fit(stamp: stamp, result: result)
+      if let first, results.count == spreads.count {
+        fits[key] = Fit(stamp: first, results: results)
+      }
     }
     isFitting = false
     // A suspended machine inflates the duration.

@@ -25,13 +25,12 @@ struct IndexSearch: Sendable {
   private var count: Int { Int(header.count) + Self.spares + header.exampleCount }
 
   var encoded: Search.Encoded? {
-    guard let embedding = query.analysed.embedding, let encoder = user.models.encoder else {
-      return nil
-    }
-    let usual: Search.Weighting = encoder.embedded == nil ? .embeddings : .both
-    return Search.Encoded(
-      embedding, spread: encoder.spread,
-      weighting: head?.ranksByDescriptors == true ? .descriptors : usual)
+    guard let embedding = query.analysed.embedding else { return nil }
+    var encoded = user.models.encoders.encoded(
+      embedding, by: query.analysed.slot,
+      weighting: head?.ranksByDescriptors == true ? .descriptors : nil)
+    encoded.others = query.analysed.others
+    return encoded
   }
 
   init(
@@ -49,7 +48,8 @@ struct IndexSearch: Sendable {
   /// Adds the candidates to a ranking, and notes in its summary how they were ranked.
   func completed(_ started: Ranking) async throws -> Ranking {
     var ranking = started
-    let examples = try await QueryExamples(header, view, withEmbeddings: encoded != nil)
+    let examples = try await QueryExamples(
+      header, view, embeddedBy: encoded == nil ? nil : query.analysed.slot)
     let search = try await search(
       count, of: header.unit, condition, encoded, examples: examples.pictures)
     let result = try await compute { search.nearest(count, oneFor: header.unit, encoded: encoded) }
@@ -77,7 +77,7 @@ struct IndexSearch: Sendable {
       seen.insert($0.match.map(header.unit.name) ?? 0).inserted
     }
     if let trusted {
-      ranking.summary.encoder = user.models.encoder?.name ?? ""
+      ranking.summary.encoder = user.models.encoders.all[Int(query.analysed.slot)].name
       ranking.head = head
       ranking.groups = try await groups(trusted)
     }
@@ -168,7 +168,7 @@ struct IndexSearch: Sendable {
     guard !header.withoutHead, !header.robust, header.region == nil, header.exampleCount == 0,
       embedding != nil || !header.head.isEmpty
     else { return nil }
-    let (heads, statuses) = await user.heads(of: snapshot)
+    let (heads, statuses) = await user.heads(of: snapshot, slot: query.analysed.slot)
     if header.head.isEmpty, let embedding {
       return try await compute {
         Head.choose(among: heads, for: embedding, preferring: Label.diagnosis)

@@ -10,7 +10,7 @@ import SiteRules
 
 /// A query picture with what is known about it, from a file or from the store.
 struct Query: Sendable {
-  let analysed: ImageUser.AnalysedQuery
+  var analysed: ImageUser.AnalysedQuery
   let metadata: FileMetadata
   /// The SHA-256 of a DICOM file; empty for other files and for a stored picture.
   var digest: [UInt8] = []
@@ -73,10 +73,10 @@ extension Query {
     defer { opened.memory?.leave() }
     let pictures = try? await user.index.snapshot.index.pictures(of: opened.view.id)
     let frame = Label(frameNumber: header.frameNumber).frame(of: opened.metadata)
+    let own = pictures?.first { $0.file == opened.description.number && $0.frame == frame }
     let analysed = try await user.analyse(
       opened.content, header, previewSide: previewSide,
-      known: pictures?.first { $0.file == opened.description.number && $0.frame == frame }?
-        .embedding, for: context.caller)
+      known: own?.embedding.map { (own?.place.encoder ?? 0, $0) }, for: context.caller)
     self.init(
       analysed: analysed, metadata: opened.metadata,
       stored: (id, opened.view.id, opened.view.entryOfPatient))

@@ -13,11 +13,13 @@ struct QueryExamples: Sendable {
 
   private let view: CatalogueView
   private let unit: ResultUnit
-  private let withEmbeddings: Bool
+  /// The slot of the query's encoder, or nil if the query has no embedding.
+  private let slot: UInt8?
+  private var withEmbeddings: Bool { slot != nil }
 
-  init(_ header: QueryImagesHeader, _ view: CatalogueView, withEmbeddings: Bool) async throws {
+  init(_ header: QueryImagesHeader, _ view: CatalogueView, embeddedBy slot: UInt8?) async throws {
     self.view = view
-    self.withEmbeddings = withEmbeddings
+    self.slot = slot
     unit = header.unit
     for (number, example) in (header.like + header.unlike).enumerated() {
       do {
@@ -36,9 +38,11 @@ struct QueryExamples: Sendable {
   private mutating func picture(of example: QueryExample) async throws -> (Descriptor, Embedding?) {
     let access = view.access
     let options = QueryImagesHeader(frameNumber: example.frameNumber, robust: !withEmbeddings)
+    let slots = slot.map { [$0] } ?? []
     func analyse(_ file: PlainFile) async throws -> (Descriptor, Embedding?) {
-      let found = try await access.user.analyse(
-        file, options, previewSide: 0, for: access.context.caller)
+      let caller = access.context.caller
+      let found = try await access.user.embed(
+        access.user.analyse(file, options, previewSide: 0, for: caller), by: slots, for: caller)
       return (found.views.descriptor, found.embedding)
     }
     guard example.id.count == FileID.byteCount else {
@@ -56,7 +60,7 @@ struct QueryExamples: Sendable {
     let frame = Label(frameNumber: example.frameNumber).frame(
       of: file.entry.metadata ?? FileMetadata())
     if let own = stored.first(where: { $0.file == file.number && $0.frame == frame }),
-      own.embedding != nil || !withEmbeddings
+      own.embedding != nil && own.place.encoder == slot || !withEmbeddings
     {
       return (own.descriptor, own.embedding)
     }

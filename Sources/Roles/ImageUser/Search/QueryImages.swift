@@ -1,4 +1,5 @@
 import Base
+import ImageEncoder
 import ImagePipeline
 import Imaging
 import Messages
@@ -13,8 +14,13 @@ extension ImageUser {
   struct AnalysedQuery: Sendable {
     var codes: [MaskedCode]
     var views: DescriptorQuery
-    /// The query's embedding, or nil without an encoder and for a search that does not use it.
+    var inputs = EncoderInputs()
+    /// The query's embedding, once ``ImageUser/embed(_:by:for:)`` has computed it. It stays nil
+    /// without an encoder, and for a search that does not use it.
     var embedding: Embedding?
+    /// The slot of that embedding's encoder, and the embeddings by further encoders.
+    var slot: UInt8 = 0
+    var others: [Search.Encoded] = []
     var region: RegionQuery?
     var remarks: [PictureRemark]
     var preview: ShownImage?
@@ -110,7 +116,7 @@ extension ImageUser {
     return try await read(queries.file(id))
   }
 
-  /// Decodes a query picture, and computes its codes, descriptors and embedding.
+  /// Decodes a query picture, and computes its codes, its descriptors and the encoders' inputs.
   ///
   /// - Parameters:
   ///   - header: gives the frame, the region and the way of ranking.
@@ -118,42 +124,41 @@ extension ImageUser {
   ///   - known: the embedding of the frame, if it is a stored key slice.
   func analyse(
     _ file: PlainFile, _ header: QueryImagesHeader, previewSide: Int,
-    known: Embedding? = nil, for caller: Identity?
+    known: EncoderInputs.Known? = nil, for caller: Identity?
   )
     async throws -> AnalysedQuery
   {
     let isEmbedded = !header.byCode && !header.robust
-    let known = isEmbedded && header.region == nil ? known : nil
-    let encoder = isEmbedded && known == nil ? models.encoder : nil
-    let job = ReadJob(
-      header.frameNumber == 0 ? .middle : .listed,
-      frames: header.frameNumber == 0 ? [] : [header.frameNumber - 1],
-      model: models.model, previewSide: previewSide, encoderSide: encoder?.side ?? 0,
-      encodesAsShown: header.region != nil)
-    let reading = try await readers.read(file, job, for: caller)
-    let picture = try reading.picture
-    let area = try header.region.map { try RegionQuery.Area($0, of: picture.size) }
-    var encoded: EncodedPicture?
-    if let encoder {
-      encoded = try await encoder.encode(query: picture.encoderInput, by: readers, for: caller)
+    var inputs = EncoderInputs(known: isEmbedded && header.region == nil ? known : nil)
+    let kinds = models.encoders.all.enumerated()
+      .filter { isEmbedded && UInt8($0.offset) != inputs.known?.slot }.map(\.element.input)
+    func read(_ input: EncoderInput?, isFirst: Bool) async throws -> Reading {
+      let job = ReadJob(
+        header.frameNumber == 0 ? .middle : .listed,
+        frames: header.frameNumber == 0 ? [] : [header.frameNumber - 1],
+        model: isFirst ? models.model : nil, previewSide: isFirst ? previewSide : 0,
+        encoderInput: input, encodesAsShown: header.region != nil)
+      return try await readers.read(file, job, for: caller)
     }
-    var shown = encoded
-    if let encoder, let input = picture.shownInput, encoded?.hasPatches == true {
-      // The box lies on the picture that the person has seen, which may be turned or a mosaic.
-      shown = try await encoder.encode(query: input, by: readers, for: caller)
+    let reading = try await read(kinds.first, isFirst: true)
+    let picture = try reading.picture
+    inputs.area = try header.region.map { try RegionQuery.Area($0, of: picture.size) }
+    for kind in kinds where inputs.pictures[kind] == nil {
+      inputs.pictures[kind] =
+        try await kind == kinds[0] ? picture : read(kind, isFirst: false).picture
     }
     guard let description = picture.description else { throw Unreadable.crashed }
     let masker = CodeMasker(codeSpace: models.model.codeSpace, keys: keys.ring)
     let codes = try masker.all(description.code)
-    return try await compute { [encoded, shown] in
+    return try await compute { [inputs] in
       AnalysedQuery(
         codes: codes,
         // Only a comparison of descriptors needs the changed views.
         views: header.byCode
           ? DescriptorQuery(description.descriptor) : DescriptorQuery(description),
-        embedding: known ?? encoded?.embedding,
-        region: area.map { RegionQuery($0, of: picture.size, in: shown) },
-        remarks: description.remarks, preview: reading.preview, size: picture.size)
+        inputs: inputs, region: inputs.area.map { RegionQuery($0, of: picture.size, in: nil) },
+        remarks: description.remarks + picture.queryRemarks, preview: reading.preview,
+        size: picture.size)
     }
   }
 }

@@ -123,6 +123,9 @@ extension ImageUser {
       let view = CatalogueView(index: index, access: access)
       var ranking = ranking
       ranking.summary.coverage = try await index.coverage(of: filter, condition)
+      ranking.summary.notCompared = try await index.notCompared(
+        meeting: view.narrowed(condition, to: filter.ids))
+      let query = try await query.embedded(for: header, condition, in: view)
       return try await IndexSearch(query, header, condition, view, snapshot).completed(ranking)
     }
     if snapshot.isComplete {

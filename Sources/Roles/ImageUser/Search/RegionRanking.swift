@@ -111,10 +111,11 @@ struct RegionRanking: Sendable {
       return (sealed, keys)
     }
     let ring = await user.keys.ring(opening: Array(keys.values))
+    let encoder = user.models.encoders.all[Int(parent.query.analysed.slot)].id
     return try await compute {
       let ciphers = keys.compactMapValues { try? PictureCipher(keysOf: $0, ring: ring) }
       var cells: [Place: PatchCells] = [:]
-      for (place, regions) in sealed where regions.encoder == user.models.encoder?.id {
+      for (place, regions) in sealed where regions.encoder == encoder {
         cells[place] = ciphers[place.object]?.regions(regions).flatMap(PatchCells.init(bytes:))
       }
       return cells

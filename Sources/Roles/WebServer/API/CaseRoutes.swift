@@ -99,7 +99,7 @@ extension SliceFeatures {
     [
       "file_id": .string(fileID.hex), "frame": JSONValue(frameNumber),
       "descriptor": .string(Data(descriptorValues).base64EncodedString()),
-      "embedding": .string(Data(embedding).base64EncodedString()),
+      "embedding": .string(Data(embedding).base64EncodedString()), "encoder": .string(encoder),
     ]
   }
 }

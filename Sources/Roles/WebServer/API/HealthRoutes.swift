@@ -47,6 +47,7 @@ struct HealthRoutes {
       "slaves": .list(state.slaves.map(Self.json)), "backlogs": .object(backlogs),
       "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
       "pixel_limitation": .string(pixels.takesSynthetic ? "" : pixels.limitation),
+      "encoders": user.encodersJSON, "encoder_problem": .string(user.encoderProblem),
       "loss_alarms_at": JSONValue(reply.daemons?.holding ?? []),
     ])
   }

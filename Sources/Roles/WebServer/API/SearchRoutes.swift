@@ -102,7 +102,7 @@ struct SearchRoutes: Sendable {
     var remarks = summary.remarks.map(\.key)
     if summary.filesToEmbed > 0 { remarks.append("roughly_compared") }
     if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.filesToRecode > 0
-      || summary.rankedFiles < summary.storedFiles
+      || summary.unindexedFiles > 0
     {
       remarks.append("incomplete")
     }
@@ -116,6 +116,7 @@ struct SearchRoutes: Sendable {
       "results": .list(results), "query": .object(query), "compared_with": .string(kind.kind),
       "head": .string(summary.head?.key ?? ""),
       "remarks": JSONValue(remarks),
+      "encoder": .string(summary.encoder), "not_compared": summary.notComparedJSON,
     ]
     summary.coverage?.add(to: &answer)
     return answer

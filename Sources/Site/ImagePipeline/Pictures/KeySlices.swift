@@ -43,8 +43,9 @@ public enum KeySlices {
     return Array(Set(all).sorted().prefix(maximum / 2))
   }
 
-  /// Returns a slice of a series that should have a descriptor but lacks one: its middle slice, or
-  /// else one on which a person has drawn a box. Returns nil if there is none.
+  /// Returns a slice of a series that should have a descriptor but lacks one: its middle slice, one
+  /// on which a person has drawn a box, or one that replaces a removed slice. Returns nil if there
+  /// is none.
   public static func undescribed(among objects: [CaseView]) -> (CaseView, PictureIndex)? {
     if let middle = undescribedMiddle(among: objects) { return middle }
     for object in objects {
@@ -52,8 +53,21 @@ public enum KeySlices {
       if let index = marked(in: object).first(where: { !described.contains($0) }) {
         return (object, index)
       }
+      if let index = replacement(in: object) { return (object, index) }
     }
     return nil
+  }
+
+  /// Returns a slice without a descriptor in a part of the object that has lost its own.
+  private static func replacement(in object: CaseView) -> PictureIndex? {
+    guard object.visiblePictures.count < object.record.pictures.count else { return nil }
+    let files = zip(UInt32(0)..., object.summary.filePlaces).filter {
+      !object.hidden.contains($0.0)
+    }
+    let described = Set(object.record.pictures.map(\.file))
+    let present = Set(files.indices.filter { described.contains(files[$0].0) })
+    return SeriesGeometry(files.map(\.1)).keySlices(leastDescribed...maximum, keeping: present)
+      .first { !present.contains($0) }.map { PictureIndex(file: files[$0].0, frame: 0) }
   }
 
   /// Returns the middle slice of the whole series if it lacks a descriptor. An object is written
@@ -109,7 +123,8 @@ public enum KeySlices {
       var embedded: Set<Int> = []
       for object in group {
         let pictures = Dictionary(objects[object].record.pictures.map { ($0.index, $0) }) { $1 }
-        for (index, place) in slices(of: objects[object], isAlone: group.count == 1) {
+        for (index, place) in slices(of: objects[object], isAlone: group.count == 1)
+        where !objects[object].hidden.contains(index.file) {
           defer { places.append(place) }
           guard let picture = pictures[index] else { continue }
           described[places.count] = (object, index)

@@ -82,7 +82,7 @@ public struct ObjectCoder: Sendable {
   {
     var found: [PictureIndex: (embedding: [UInt8], regions: [UInt8])] = [:]
     for (file, frames) in Self.frames(of: keySlices) {
-      let job = ReadJob(.listed, frames: frames, encoderSide: encoder.side, encodesAsShown: true)
+      let job = ReadJob(.listed, frames: frames, encoderInput: encoder.input, encodesAsShown: true)
       for picture in try await read(file, job).pictures {
         let whole = try await encoder.encode(stored: picture.encoderInput, by: readers)
         var parts = whole
@@ -91,7 +91,7 @@ public struct ObjectCoder: Sendable {
           parts = try await encoder.encode(stored: input, by: readers)
         }
         found[PictureIndex(file: file, frame: picture.frame)] =
-          (whole.embedding.bytes, PatchCells(parts).bytes)
+          (whole.embedding.bytes, PatchCells(parts.showing(encoder.input, of: picture.size)).bytes)
       }
     }
     let cipher = view.pictureCipher()

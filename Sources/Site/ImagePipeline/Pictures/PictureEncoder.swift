@@ -19,8 +19,7 @@ public final class PictureEncoder: Sendable {
   /// server, of the description of the served model.
   public let version: String
   public let spread: Double
-  /// The side of the encoder's input, in pixels.
-  public let side: Int
+  public let input: EncoderInput
   private let engine: Engine
   /// The error of the last check of the inference server, if it has failed.
   private let failure = Locked<InferenceError?>(nil)
@@ -44,7 +43,7 @@ public final class PictureEncoder: Sendable {
     name = model.configuration.name
     version = model.version
     spread = model.configuration.spread
-    side = EncoderConfiguration.side
+    input = model.configuration.input
     engine = .embedded(model)
   }
 
@@ -52,7 +51,7 @@ public final class PictureEncoder: Sendable {
     name = server.name
     version = server.version
     spread = server.spread
-    side = server.side
+    input = EncoderInput(side: server.side)
     engine = .served(server)
   }
 
@@ -69,11 +68,11 @@ public final class PictureEncoder: Sendable {
 
   /// Starts a worker that checks the inference server every 5 seconds, and signals `recovered` when
   /// it works again. Does nothing for an encoder without a server.
-  public func watch(on workers: Workers, recovered: Wakeup? = nil) {
+  func watch(on workers: Workers, named name: String, recovered: Wakeup?) {
     guard embedded == nil else { return }
-    workers.start(Worker("inference server", every: .seconds(5))) { [self] in
+    workers.start(Worker(name, every: .seconds(5))) { [self] in
       let hasFailed = problem != nil
-      try await verify()
+      try await verify(seconds: Self.backgroundSeconds, isQuick: !hasFailed)
       if hasFailed { recovered?.signal() }
       return .idle
     }
@@ -81,17 +80,20 @@ public final class PictureEncoder: Sendable {
 
   /// Checks the inference server, if there is one. Throws ``InferenceError`` if it cannot be
   /// reached or has another model.
-  public func verify() async throws { try await verify(seconds: Self.backgroundSeconds) }
+  public func verify(isQuick: Bool = false) async throws {
+    try await verify(seconds: Self.backgroundSeconds, isQuick: isQuick)
+  }
 
-  private func verify(seconds: Int) async throws {
+  private func verify(seconds: Int, isQuick: Bool) async throws {
     guard case .served(let server) = engine else { return }
     let error: InferenceError? = await blocking {
-      do throws(InferenceError) { try server.verify(seconds: seconds) } catch {
+      do throws(InferenceError) { try server.verify(seconds: seconds, isQuick: isQuick) } catch {
         return error
       }
       return nil
     }
-    failure.withLock { $0 = error }
+    // Two pictures that fit do not outweigh another one that has not.
+    if error != nil || !isQuick { failure.withLock { $0 = error } }
     if let error { throw error }
   }
 
@@ -111,13 +113,13 @@ public final class PictureEncoder: Sendable {
       return try? await requests.run(for: caller) { [self] in
         if let problem { throw problem }
         async let picture = blocking { try server.encode(input, seconds: Self.querySeconds) }
-        try await verify(seconds: Self.querySeconds)
+        try await verify(seconds: Self.querySeconds, isQuick: true)
         return try await picture
       }
     }
   }
 
-  /// Runs the encoder on a stored picture. Call ``verify()`` before the result is stored.
+  /// Runs the encoder on a stored picture. Call ``verify(isQuick:)`` before the result is stored.
   func encode(stored input: [UInt8], by readers: ReaderPool) async throws -> EncodedPicture {
     switch engine {
     case .embedded(let model):
