@@ -397,6 +397,9 @@ public struct PictureRemark: WireEnum {
   public static let regionIgnored = PictureRemark(rawValue: 5)
   public static let encoderFailed = PictureRemark(rawValue: 6)
   public static let exampleIgnored = PictureRemark(rawValue: 7)
+  public static let onlyNoise = PictureRemark(rawValue: 50)
+  public static let middleTile = PictureRemark(rawValue: 51)
+  public static let takenForCt = PictureRemark(rawValue: 52)
 }
 
 public struct StoreReply: WireMessage, Equatable {
@@ -1765,6 +1768,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var pixels: PixelStatus?
   public var sentenceModel: String = ""
   public var reportsToEmbed: UInt64 = 0
+  public var furtherEncoders: [EncoderStatus] = []
 
   public init() {}
   public init(
@@ -1774,7 +1778,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
-    pixels: PixelStatus? = nil, sentenceModel: String = "", reportsToEmbed: UInt64 = 0
+    pixels: PixelStatus? = nil, sentenceModel: String = "", reportsToEmbed: UInt64 = 0,
+    furtherEncoders: [EncoderStatus] = []
   ) {
     self.node = node
     self.role = role
@@ -1799,6 +1804,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.pixels = pixels
     self.sentenceModel = sentenceModel
     self.reportsToEmbed = reportsToEmbed
+    self.furtherEncoders = furtherEncoders
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -1826,6 +1832,29 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&pixels, &c.pixels)
     try a.copy(&sentenceModel, &c.sentence_model)
     try a.copy(&reportsToEmbed, &c.reports_to_embed)
+    try a.copy(&furtherEncoders, &c.further_encoders, &c.n_further_encoders)
+  }
+}
+
+public struct EncoderStatus: WireMessage, Equatable {
+  public var name: String = ""
+  public var version: String = ""
+  public var modalities: [String] = []
+
+  public init() {}
+  public init(
+    name: String = "", version: String = "", modalities: [String] = []
+  ) {
+    self.name = name
+    self.version = version
+    self.modalities = modalities
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EncoderStatus>) { sfmedir__v1__encoder_status__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__EncoderStatus, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&version, &c.version)
+    try a.copy(&modalities, &c.modalities, &c.n_modalities)
   }
 }
 

@@ -50,6 +50,7 @@ struct HealthRoutes {
       "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
       "pixel_limitation": .string(pixels.takesSynthetic ? "" : pixels.limitation),
       "mirrors": .list(nodes.flatMap(Self.mirrors)),
+      "encoders": user.encodersJSON, "encoder_problem": .string(user.encoderProblem),
       "loss_alarms_at": JSONValue(reply.daemons?.holding ?? []),
       "growth": Self.json(await growth ?? GrowthReply()),
     ])
