@@ -39,6 +39,7 @@ enum AuditPolicy {
     ImageUserMethods.siteHealth.name,
     ImageUserMethods.getGrowth.name,
     ImageUserMethods.syncSettings.name,
+    ImageUserMethods.findings.name,
     MasterCloudMethods.readRows.name,
     // The call that uses the whole id is recorded.
     ImageOwnerMethods.completeID.name,
@@ -77,6 +78,7 @@ enum AuditPolicy {
     ImageUserMethods.getHeaders.name: ("read attributes", .sent),
     ImageUserMethods.getLists.name: ("read lists", .query),
     ImageUserMethods.changeList.name: ("changed a list", .updated),
+    ImageUserMethods.findings.name: ("changed a finding", .updated),
     ImageUserMethods.similar.name: ("searched", .query),
     ImageUserMethods.getFile.name: ("opened", .sent),
     MasterCloudMethods.fetchFiles.name: ("opened", .sent),

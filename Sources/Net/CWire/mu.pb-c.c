@@ -2111,7 +2111,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[18] =
 {
   {
     "by_code",
@@ -2306,6 +2306,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "findings",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, findings),
+    &sfmedir__v1__finding_groups__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "not_compared",
     50,
     PROTOBUF_C_LABEL_NONE,
@@ -2326,8 +2338,9 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   12,   /* field[12] = file_id */
   3,   /* field[3] = files_to_embed */
   13,   /* field[13] = files_to_recode */
+  16,   /* field[16] = findings */
   2,   /* field[2] = head */
-  16,   /* field[16] = not_compared */
+  17,   /* field[17] = not_compared */
   8,   /* field[8] = own_kind */
   10,   /* field[10] = preview */
   7,   /* field[7] = problem */
@@ -2337,12 +2350,13 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   5,   /* field[5] = stored_files */
   6,   /* field[6] = unreadable_pictures */
 };
-static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 30, 15 },
-  { 50, 16 },
-  { 0, 17 }
+  { 40, 16 },
+  { 50, 17 },
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -2352,10 +2366,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  17,
+  18,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
-  3,  sfmedir__v1__query_summary__number_ranges,
+  4,  sfmedir__v1__query_summary__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2461,7 +2475,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[20] =
 {
   {
     "rank",
@@ -2691,8 +2705,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "clause",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, clause),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
+  19,   /* field[19] = clause */
   1,   /* field[1] = distance */
   5,   /* field[5] = file_bytes */
   2,   /* field[2] = file_id */
@@ -2713,10 +2740,11 @@ static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   12,   /* field[12] = slice */
   15,   /* field[15] = study_id */
 };
-static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 19 }
+  { 40, 19 },
+  { 0, 20 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
 {
@@ -2726,10 +2754,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   "Sfmedir__V1__QueryResult",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryResult),
-  19,
+  20,
   sfmedir__v1__query_result__field_descriptors,
   sfmedir__v1__query_result__field_indices_by_name,
-  1,  sfmedir__v1__query_result__number_ranges,
+  2,  sfmedir__v1__query_result__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4153,7 +4181,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[15] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[16] =
 {
   { "GetGrowth", &sfmedir__v1__empty__descriptor, &sfmedir__v1__growth_reply__descriptor },
   { "SyncSettings", &sfmedir__v1__site_settings__descriptor, &sfmedir__v1__site_settings__descriptor },
@@ -4161,6 +4189,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "GetFrame", &sfmedir__v1__get_frame_request__descriptor, &sfmedir__v1__frame_reply__descriptor },
   { "GetLists", &sfmedir__v1__get_lists_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "ChangeList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
+  { "Findings", &sfmedir__v1__findings_request__descriptor, &sfmedir__v1__findings_reply__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetFile", &sfmedir__v1__get_file_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
@@ -4173,20 +4202,21 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
   5,        /* ChangeList */
-  12,        /* CompleteID */
-  8,        /* GetFile */
+  13,        /* CompleteID */
+  6,        /* Findings */
+  9,        /* GetFile */
   3,        /* GetFrame */
   0,        /* GetGrowth */
-  9,        /* GetHeaders */
+  10,        /* GetHeaders */
   4,        /* GetLists */
-  10,        /* GetPixels */
+  11,        /* GetPixels */
   2,        /* KeepQuery */
-  11,        /* ListSeries */
-  7,        /* QueryImages */
-  6,        /* Similar */
-  13,        /* SiteHealth */
+  12,        /* ListSeries */
+  8,        /* QueryImages */
+  7,        /* Similar */
+  14,        /* SiteHealth */
   1,        /* SyncSettings */
-  14         /* UserStatus */
+  15         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -4195,7 +4225,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  15,
+  16,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };

@@ -1766,6 +1766,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var encoderProblem: String = ""
   public var seriesToDerive: UInt64 = 0
   public var pixels: PixelStatus?
+  public var findings: FindingsReply?
   public var sentenceModel: String = ""
   public var reportsToEmbed: UInt64 = 0
   public var furtherEncoders: [EncoderStatus] = []
@@ -1778,8 +1779,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
-    pixels: PixelStatus? = nil, sentenceModel: String = "", reportsToEmbed: UInt64 = 0,
-    furtherEncoders: [EncoderStatus] = []
+    pixels: PixelStatus? = nil, findings: FindingsReply? = nil, sentenceModel: String = "",
+    reportsToEmbed: UInt64 = 0, furtherEncoders: [EncoderStatus] = []
   ) {
     self.node = node
     self.role = role
@@ -1802,6 +1803,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.encoderProblem = encoderProblem
     self.seriesToDerive = seriesToDerive
     self.pixels = pixels
+    self.findings = findings
     self.sentenceModel = sentenceModel
     self.reportsToEmbed = reportsToEmbed
     self.furtherEncoders = furtherEncoders
@@ -1830,6 +1832,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&encoderProblem, &c.encoder_problem)
     try a.copy(&seriesToDerive, &c.series_to_derive)
     try a.copy(&pixels, &c.pixels)
+    try a.copy(&findings, &c.findings)
     try a.copy(&sentenceModel, &c.sentence_model)
     try a.copy(&reportsToEmbed, &c.reports_to_embed)
     try a.copy(&furtherEncoders, &c.further_encoders, &c.n_further_encoders)
@@ -1959,12 +1962,15 @@ public struct HeadQuestion: WireMessage, Equatable {
   public var pooled: PooledSums?
   public var termsDigest: [UInt8] = []
   public var campaign: String = ""
+  public var kind: String = ""
+  public var words: [String] = []
 
   public init() {}
   public init(
     label: String = "", classes: [String] = [], encoder: String = "", maximumPictures: UInt32 = 0,
     minimumPatients: UInt32 = 0, minimumClassPatients: UInt32 = 0, wantsMoments: Bool = false,
-    pooled: PooledSums? = nil, termsDigest: [UInt8] = [], campaign: String = ""
+    pooled: PooledSums? = nil, termsDigest: [UInt8] = [], campaign: String = "", kind: String = "",
+    words: [String] = []
   ) {
     self.label = label
     self.classes = classes
@@ -1976,6 +1982,8 @@ public struct HeadQuestion: WireMessage, Equatable {
     self.pooled = pooled
     self.termsDigest = termsDigest
     self.campaign = campaign
+    self.kind = kind
+    self.words = words
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadQuestion>) { sfmedir__v1__head_question__init(c) }
@@ -1990,6 +1998,8 @@ public struct HeadQuestion: WireMessage, Equatable {
     try a.copy(&pooled, &c.pooled)
     try a.copy(&termsDigest, &c.terms_digest)
     try a.copy(&campaign, &c.campaign)
+    try a.copy(&kind, &c.kind)
+    try a.copy(&words, &c.words, &c.n_words)
   }
 }
 
@@ -2026,12 +2036,13 @@ public struct HeadAnswer: WireMessage, Equatable {
   public var margin: UInt64 = 0
   public var isRecorded: Bool = false
   public var held: UInt64 = 0
+  public var allPictures: UInt32 = 0
 
   public init() {}
   public init(
     pictures: [UInt32] = [], unlabelled: UInt64 = 0, withheld: UInt64 = 0, obstacle: String = "",
     queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0, margin: UInt64 = 0,
-    isRecorded: Bool = false, held: UInt64 = 0
+    isRecorded: Bool = false, held: UInt64 = 0, allPictures: UInt32 = 0
   ) {
     self.pictures = pictures
     self.unlabelled = unlabelled
@@ -2043,6 +2054,7 @@ public struct HeadAnswer: WireMessage, Equatable {
     self.margin = margin
     self.isRecorded = isRecorded
     self.held = held
+    self.allPictures = allPictures
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadAnswer>) { sfmedir__v1__head_answer__init(c) }
@@ -2057,6 +2069,7 @@ public struct HeadAnswer: WireMessage, Equatable {
     try a.copy(&margin, &c.margin)
     try a.copy(&isRecorded, &c.is_recorded)
     try a.copy(&held, &c.held)
+    try a.copy(&allPictures, &c.all_pictures)
   }
 }
 
