@@ -18,6 +18,10 @@ public struct Search: Sendable {
     public let embedding: Embedding
     let spread: Float
     let weighting: Weighting
+    /// The slot of the encoder, if the index has embeddings of several.
+    public var slot: UInt8?
+    /// The query's embeddings by further encoders, whose pictures the search also ranks.
+    public var others: [Encoded] = []
 
     public init(_ embedding: Embedding, spread: Double, weighting: Weighting = .both) {
       self.embedding = embedding
@@ -46,16 +50,18 @@ public struct Search: Sendable {
     public var nearestEmbedding: Float?
     public var hasNothingAlike = false
     /// The nearest pictures in their order, with several of each patient. It is empty if embeddings
-    /// were not compared.
+    /// were not compared, or come from several encoders.
     public var shortlist: [Match] = []
 
     /// Whether the scope may have further pictures than ``shortlist``.
-    public var isShortlistCut: Bool { shortlist.count >= Search.shortlist }
+    public var isShortlistCut: Bool { shortlist.isEmpty || shortlist.count >= Search.shortlist }
   }
 
-  private let pictures: DescriptorSet
-  private let query: DescriptorQuery
-  private let scope: SearchScope
+  let pictures: DescriptorSet
+  let query: DescriptorQuery
+  let scope: SearchScope
+  /// The searches among the pictures of further encoders.
+  var others: [(search: Search, encoded: Encoded)] = []
 
   /// The number of the nearest pictures of each ranking that the guard and the examples see.
   static let shortlist = 1024
@@ -79,6 +85,7 @@ public struct Search: Sendable {
   public func nearest(
     _ limit: Int, oneFor unit: ResultUnit, encoded: Encoded? = nil, isGuarded: Bool = true
   ) -> Result {
+    guard others.isEmpty else { return nearestOfAll(limit, unit, encoded, isGuarded: isGuarded) }
     let scan = Scan(pictures, query, encoded, scope)
     func robust() -> Result {
       let matches = scan.distances.nearest(.descriptors, limit, unit).map(scan.match)

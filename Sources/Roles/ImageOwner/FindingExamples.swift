@@ -26,7 +26,8 @@ struct FindingExamples: HeadContribution {
   /// Collects the pictures from the owner's records. Withheld patients are left out.
   init(for question: HeadQuestion, at owner: ImageOwner) async throws {
     self.question = question
-    guard let encoder = owner.models.encoder, encoder.version.hasPrefix(question.encoder) else {
+    let encoders = owner.models.encoders.all
+    guard let encoder = encoders.first(where: { $0.version.hasPrefix(question.encoder) }) else {
       report.obstacle =
         "\(owner.identity.node) does not use the encoder \(question.encoder.prefix(16))"
       return

@@ -54,6 +54,7 @@ public final class ImageUser: Sendable {
   let findingKeeper: FindingKeeper?
   /// The search by meaning, or nil without a sentence model.
   let meanings: MeaningIndex?
+  private let growth = Growth()
   let link: MasterLink
   let cache: ObjectCache
   let watch: ChangeWatch
@@ -235,7 +236,8 @@ public final class ImageUser: Sendable {
     startEmbeddingReports(on: workers)
     damage.start(on: workers)
     opener.start(on: workers)
-    models.encoder?.watch(on: workers)
+    growth.start(on: workers, with: index)
+    models.encoders.watch(on: workers)
     workers.start(Worker("lists", every: .seconds(45), after: .seconds(45), priority: .utility)) {
       try await self.openValueRows()
       return .idle
@@ -319,11 +321,11 @@ public final class ImageUser: Sendable {
 
   /// Returns the heads and their statuses from the ``HeadKeeper``. During the initial fill there
   /// are none.
-  func heads(of snapshot: IndexSnapshot, waits: Bool = false) async
+  func heads(of snapshot: IndexSnapshot, waits: Bool = false, slot: UInt8? = nil) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
     guard snapshot.isComplete else { return ([], []) }
-    return await headKeeper.current(of: snapshot.index, models, waits: waits)
+    return await headKeeper.current(of: snapshot.index, models, waits: waits, slot: slot)
   }
 
   private static func sources(leader: ServiceClient, any: ServiceClient?) -> [IndexKeeper.Source] {
@@ -396,6 +398,7 @@ public final class ImageUser: Sendable {
       let own = await ownStatus(context)
       return await SiteHealthReply(cluster: cluster, user: own, daemons: daemons)
     }
+    router.unary(ImageUserMethods.getGrowth) { [self] _, _ in try await growth.reply(from: index) }
     router.unary(ImageUserMethods.userStatus) { [self] in await ownStatus($1) }
   }
 

@@ -38,6 +38,9 @@ extension ImageUser {
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
     _ = await findingKeeper?.current(in: snapshot.index)
+    if kind == .erasure, cache.folder.isEnabled {
+      try await watch.ask(master, CallOptions(timeout: .seconds(30)))
+    }
     try await meanings?.scan(snapshot.index)
     try await cache.purge(keepingCurrentIn: kind == .erasure ? snapshot.index : nil)
     openFrames.removeAll()

@@ -14,6 +14,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "findings.pb-c.h"
 #include "gate.pb-c.h"
 #include "patients.pb-c.h"
+#include "retention.pb-c.h"
 #include "review.pb-c.h"
 #include "trust.pb-c.h"
 #include "versions.pb-c.h"
@@ -32,6 +33,8 @@ typedef struct Sfmedir__V1__StoreReply Sfmedir__V1__StoreReply;
 typedef struct Sfmedir__V1__CheckFilesRequest Sfmedir__V1__CheckFilesRequest;
 typedef struct Sfmedir__V1__CheckFilesReply Sfmedir__V1__CheckFilesReply;
 typedef struct Sfmedir__V1__ListedStudy Sfmedir__V1__ListedStudy;
+typedef struct Sfmedir__V1__ListedSeries Sfmedir__V1__ListedSeries;
+typedef struct Sfmedir__V1__StoredStudy Sfmedir__V1__StoredStudy;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
 typedef struct Sfmedir__V1__SpoolQuestion Sfmedir__V1__SpoolQuestion;
 typedef struct Sfmedir__V1__SpooledInstance Sfmedir__V1__SpooledInstance;
@@ -55,6 +58,10 @@ typedef struct Sfmedir__V1__WithholdRequest Sfmedir__V1__WithholdRequest;
 typedef struct Sfmedir__V1__Objections Sfmedir__V1__Objections;
 typedef struct Sfmedir__V1__GetPatientsRequest Sfmedir__V1__GetPatientsRequest;
 typedef struct Sfmedir__V1__ChangePatientsRequest Sfmedir__V1__ChangePatientsRequest;
+typedef struct Sfmedir__V1__HoldRequest Sfmedir__V1__HoldRequest;
+typedef struct Sfmedir__V1__DueQuestion Sfmedir__V1__DueQuestion;
+typedef struct Sfmedir__V1__RetentionRequest Sfmedir__V1__RetentionRequest;
+typedef struct Sfmedir__V1__RetentionReply Sfmedir__V1__RetentionReply;
 typedef struct Sfmedir__V1__ChangeSelection Sfmedir__V1__ChangeSelection;
 typedef struct Sfmedir__V1__HistoryEntry Sfmedir__V1__HistoryEntry;
 typedef struct Sfmedir__V1__HistoryReply Sfmedir__V1__HistoryReply;
@@ -64,6 +71,7 @@ typedef struct Sfmedir__V1__FileEntry Sfmedir__V1__FileEntry;
 typedef struct Sfmedir__V1__ListEntriesReply Sfmedir__V1__ListEntriesReply;
 typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
+typedef struct Sfmedir__V1__EncoderStatus Sfmedir__V1__EncoderStatus;
 typedef struct Sfmedir__V1__TrainingQuestion Sfmedir__V1__TrainingQuestion;
 typedef struct Sfmedir__V1__TrainingRecord Sfmedir__V1__TrainingRecord;
 typedef struct Sfmedir__V1__ExclusionQuestion Sfmedir__V1__ExclusionQuestion;
@@ -599,10 +607,82 @@ struct  Sfmedir__V1__ListedStudy
    */
   char *date;
   Sfmedir__V1__PatientAlias *patient;
+  char *accession;
+  /*
+   * The Study Description.
+   */
+  char *description;
+  /*
+   * Some or all series of the study. Only CheckInstancesRequest.compared has them.
+   */
+  size_t n_series;
+  Sfmedir__V1__ListedSeries **series;
 };
 #define SFMEDIR__V1__LISTED_STUDY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_study__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * Some or all instances of a series, as a PACS lists them.
+ */
+struct  Sfmedir__V1__ListedSeries
+{
+  ProtobufCMessage base;
+  /*
+   * Empty if it is unknown.
+   */
+  char *series_uid;
+  size_t n_instance_uids;
+  char **instance_uids;
+};
+#define SFMEDIR__V1__LISTED_SERIES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_series__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * What the archive has of a study that a PACS lists.
+ */
+struct  Sfmedir__V1__StoredStudy
+{
+  ProtobufCMessage base;
+  /*
+   * The next three fields answer for a study without series.
+   */
+  /*
+   * The number of its files that are not removed.
+   */
+  uint64_t files;
+  /*
+   * Whether all their objects open, and none is marked as damaged.
+   */
+  protobuf_c_boolean is_intact;
+  /*
+   * The union of InstanceState.differences of these files.
+   */
+  uint32_t differences;
+  /*
+   * The next three fields answer for a study with series.
+   */
+  /*
+   * The state for each instance of each series, in order.
+   */
+  size_t n_instances;
+  Sfmedir__V1__InstanceState **instances;
+  /*
+   * Whether the study was removed or erased as a whole.
+   */
+  protobuf_c_boolean removed;
+  /*
+   * The UIDs of the series that were.
+   */
+  size_t n_removed_series;
+  char **removed_series;
+};
+#define SFMEDIR__V1__STORED_STUDY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_study__descriptor) \
+    , 0, 0, 0, 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -633,10 +713,20 @@ struct  Sfmedir__V1__CheckInstancesRequest
    * Instead of instances: a question that only a gateway may ask.
    */
   Sfmedir__V1__SpoolQuestion *spool;
+  /*
+   * Instead of instances: studies to compare with the archive. At most 1000 studies, series and
+   * instances each. Either all studies have series, or none.
+   */
+  size_t n_compared;
+  Sfmedir__V1__ListedStudy **compared;
+  /*
+   * Whether an instance of `compared` is intact only if all its bytes can be read now.
+   */
+  protobuf_c_boolean reads_content;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_request__descriptor) \
-    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL }
+    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, 0,NULL, 0 }
 
 
 /*
@@ -740,10 +830,15 @@ struct  Sfmedir__V1__CheckInstancesReply
   size_t n_barred_studies;
   Sfmedir__V1__StoreReply **barred_studies;
   Sfmedir__V1__SpoolAnswer *spool;
+  /*
+   * The answer for each compared study, in order.
+   */
+  size_t n_compared;
+  Sfmedir__V1__StoredStudy **compared;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_reply__descriptor) \
-    , 0,NULL, 0, 0, 0,NULL, NULL }
+    , 0,NULL, 0, 0, 0,NULL, NULL, 0,NULL }
 
 
 /*
@@ -773,10 +868,15 @@ struct  Sfmedir__V1__InstanceState
    * store it.
    */
   protobuf_c_boolean removed;
+  /*
+   * The values in which the stored file differs from its compared study, as the bits of
+   * `ListedValues`.
+   */
+  uint32_t differences;
 };
 #define SFMEDIR__V1__INSTANCE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__instance_state__descriptor) \
-    , 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
+    , 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 typedef enum {
@@ -1260,6 +1360,127 @@ struct  Sfmedir__V1__ChangePatientsRequest
 
 
 /*
+ * A request to place one legal hold for each target.
+ */
+struct  Sfmedir__V1__HoldRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000 targets. A series or a file stands for its study. A Patient ID needs no files.
+   */
+  size_t n_targets;
+  Sfmedir__V1__SubjectTarget **targets;
+  char *reason;
+};
+#define SFMEDIR__V1__HOLD_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__hold_request__descriptor) \
+    , 0,NULL, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A request to apply the rules of retention. By default the answer has the 1000 studies that have
+ * been due for longest.
+ */
+struct  Sfmedir__V1__DueQuestion
+{
+  ProtobufCMessage base;
+  /*
+   * Whether the answer has all studies instead.
+   */
+  protobuf_c_boolean all;
+  /*
+   * At most 1000 studies that the answer has instead.
+   */
+  size_t n_study_ids;
+  ProtobufCBinaryData *study_ids;
+};
+#define SFMEDIR__V1__DUE_QUESTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__due_question__descriptor) \
+    , 0, 0,NULL }
+
+
+typedef enum {
+  SFMEDIR__V1__RETENTION_REQUEST__ACT__NOT_SET = 0,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_LIST_RULES = 2,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_LIST_HOLDS = 3,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_SET_RULE = 4,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_REMOVE_RULE = 5,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_HOLD = 6,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_RELEASE = 7,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_DUE = 8,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_ERASURE = 9,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_CONFIRMED_DAY = 10
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__RETENTION_REQUEST__ACT__CASE)
+} Sfmedir__V1__RetentionRequest__ActCase;
+
+/*
+ * A question or a change about rules and holds (docs/design/retention.md).
+ */
+struct  Sfmedir__V1__RetentionRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The id for the history, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  Sfmedir__V1__RetentionRequest__ActCase act_case;
+  union {
+    Sfmedir__V1__DueQuestion *due;
+    Sfmedir__V1__Empty *list_holds;
+    Sfmedir__V1__Empty *list_rules;
+    Sfmedir__V1__ErasureOrder *erasure;
+    Sfmedir__V1__HoldRequest *hold;
+    Sfmedir__V1__RetentionRule *set_rule;
+    char *release;
+    char *remove_rule;
+    uint32_t confirmed_day;
+  };
+};
+#define SFMEDIR__V1__RETENTION_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__retention_request__descriptor) \
+    , {0,NULL}, SFMEDIR__V1__RETENTION_REQUEST__ACT__NOT_SET, {0} }
+
+
+/*
+ * One part of the answer of Retention. A call returns at least one.
+ */
+struct  Sfmedir__V1__RetentionReply
+{
+  ProtobufCMessage base;
+  /*
+   * All rules; after a change, the former ones of that name.
+   */
+  size_t n_rules;
+  Sfmedir__V1__RetentionRule **rules;
+  /*
+   * After a change: the placed or released ones, in order.
+   */
+  size_t n_holds;
+  Sfmedir__V1__LegalHold **holds;
+  /*
+   * For `hold`: one for each target, in order.
+   */
+  size_t n_outcomes;
+  Sfmedir__V1__TargetOutcome **outcomes;
+  size_t n_studies;
+  Sfmedir__V1__StudyRetention **studies;
+  size_t n_counts;
+  Sfmedir__V1__RetentionCount **counts;
+  /*
+   * The date by which studies are due, as YYYY-MM-DD.
+   */
+  char *today;
+  /*
+   * The clocks' date, if it is more than two days later; else empty.
+   */
+  char *clock_today;
+};
+#define SFMEDIR__V1__RETENTION_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__retention_reply__descriptor) \
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
  * A selection of past changes. Each field that is set must match.
  */
 struct  Sfmedir__V1__ChangeSelection
@@ -1683,10 +1904,34 @@ struct  Sfmedir__V1__NodeStatusReply
    * The number of series whose reports wait for that model.
    */
   uint64_t reports_to_embed;
+  /*
+   * The encoders besides the default one, which `encoder_name` names.
+   */
+  size_t n_further_encoders;
+  Sfmedir__V1__EncoderStatus **further_encoders;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL }
+
+
+/*
+ * An encoder of the setting `encoders`.
+ */
+struct  Sfmedir__V1__EncoderStatus
+{
+  ProtobufCMessage base;
+  char *name;
+  char *version;
+  /*
+   * The modalities that it embeds. Empty: it only compares the embeddings that it has made before.
+   */
+  size_t n_modalities;
+  char **modalities;
+};
+#define SFMEDIR__V1__ENCODER_STATUS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__encoder_status__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 typedef enum {
@@ -1982,6 +2227,12 @@ void   sfmedir__v1__check_files_reply__init
 /* Sfmedir__V1__ListedStudy methods */
 void   sfmedir__v1__listed_study__init
                      (Sfmedir__V1__ListedStudy         *message);
+/* Sfmedir__V1__ListedSeries methods */
+void   sfmedir__v1__listed_series__init
+                     (Sfmedir__V1__ListedSeries         *message);
+/* Sfmedir__V1__StoredStudy methods */
+void   sfmedir__v1__stored_study__init
+                     (Sfmedir__V1__StoredStudy         *message);
 /* Sfmedir__V1__CheckInstancesRequest methods */
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message);
@@ -2051,6 +2302,18 @@ void   sfmedir__v1__get_patients_request__init
 /* Sfmedir__V1__ChangePatientsRequest methods */
 void   sfmedir__v1__change_patients_request__init
                      (Sfmedir__V1__ChangePatientsRequest         *message);
+/* Sfmedir__V1__HoldRequest methods */
+void   sfmedir__v1__hold_request__init
+                     (Sfmedir__V1__HoldRequest         *message);
+/* Sfmedir__V1__DueQuestion methods */
+void   sfmedir__v1__due_question__init
+                     (Sfmedir__V1__DueQuestion         *message);
+/* Sfmedir__V1__RetentionRequest methods */
+void   sfmedir__v1__retention_request__init
+                     (Sfmedir__V1__RetentionRequest         *message);
+/* Sfmedir__V1__RetentionReply methods */
+void   sfmedir__v1__retention_reply__init
+                     (Sfmedir__V1__RetentionReply         *message);
 /* Sfmedir__V1__ChangeSelection methods */
 void   sfmedir__v1__change_selection__init
                      (Sfmedir__V1__ChangeSelection         *message);
@@ -2078,6 +2341,9 @@ void   sfmedir__v1__head_status__init
 /* Sfmedir__V1__NodeStatusReply methods */
 void   sfmedir__v1__node_status_reply__init
                      (Sfmedir__V1__NodeStatusReply         *message);
+/* Sfmedir__V1__EncoderStatus methods */
+void   sfmedir__v1__encoder_status__init
+                     (Sfmedir__V1__EncoderStatus         *message);
 /* Sfmedir__V1__TrainingQuestion methods */
 void   sfmedir__v1__training_question__init
                      (Sfmedir__V1__TrainingQuestion         *message);
@@ -2116,6 +2382,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_study__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spool_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_instance__descriptor;
@@ -2139,6 +2407,10 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descripto
 extern const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__hold_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__due_question__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__retention_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__retention_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__history_reply__descriptor;
@@ -2148,6 +2420,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__encoder_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__training_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor;

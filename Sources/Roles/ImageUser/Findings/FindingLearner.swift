@@ -54,7 +54,8 @@ struct FindingLearner {
         for (one, entries) in zip(page, pictures) {
           for entry in entries {
             guard let embedding = entry.embedding else { continue }
-            bySlot[0, default: []].append(Picture(embedding: embedding, series: one))
+            bySlot[entry.place.encoder, default: []].append(
+              Picture(embedding: embedding, series: one))
           }
         }
       }
@@ -96,7 +97,7 @@ struct FindingLearner {
   private func looks(of pictures: [Picture], _ kind: PictureKind, slot: UInt8) async throws -> [(
     PictureLook, [Picture]
   )] {
-    let spread = models.encoder?.spread ?? 1
+    let spread = models.encoders.all[Int(slot)].spread
     let embeddings = pictures.map(\.embedding)
     var found: [(PictureLook, [Picture])] = []
     let looks = await blocking {
@@ -163,7 +164,11 @@ struct FindingLearner {
     -> [FindingHead.Pooled]
   {
     let names = numbers.map { learned.findings.active[$0].name }
-    return models.pooledFindings.filter { kinds.contains($0.facts.kind) }.flatMap { head in
+    let version = models.encoders.all[Int(slot)].version
+    let fitting = models.pooledFindings.filter {
+      kinds.contains($0.facts.kind) && version.hasPrefix($0.facts.encoder)
+    }
+    return fitting.flatMap { head in
       head.facts.names.enumerated().compactMap { output, name in
         names.firstIndex(of: FindingDefinition.name(from: name)).map {
           head.output(output, as: $0, at: site)
