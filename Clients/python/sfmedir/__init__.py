@@ -6,6 +6,7 @@
 """
 
 from sfmedir._archive import Archive, IncompleteUpload, connect
+from sfmedir._findings import Findings
 from sfmedir._http import Error
 from sfmedir._patients import Patients
 from sfmedir._review import Review
@@ -13,4 +14,5 @@ from sfmedir._tables import Cases
 from sfmedir._volume import Volume
 
 __all__ = [
-    "Archive", "Cases", "Error", "IncompleteUpload", "Patients", "Review", "Volume", "connect"]
+    "Archive", "Cases", "Error", "Findings", "IncompleteUpload", "Patients", "Review", "Volume",
+    "connect"]

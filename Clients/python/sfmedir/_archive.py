@@ -18,6 +18,7 @@ from tqdm.auto import tqdm
 
 from sfmedir import _duplicates, _originals, _volume
 from sfmedir._filters import as_query, warn_of_gaps
+from sfmedir._findings import Findings
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
@@ -78,6 +79,7 @@ class Archive:
         self._http = connection
         self.patients = Patients(connection)
         self.review = Review(connection)
+        self.findings = Findings(connection)
         self.person: dict[str, Any] = connection.retrying(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
         connection.add_stand_ins(self.person.get("stand_ins", []))
@@ -105,7 +107,8 @@ class Archive:
         in `result.attrs["problems"]`. `attrs["remarks"]` has the server's remarks on each query.
 
         `like` and `unlike` steer the search by examples: rows of a result, ids or files. Without
-        them, `group` has the plausible diagnoses. A region adds `matched_box` and `matched_label`.
+        them, `group` has the plausible diagnoses or `findings`; one that is not shown is not
+        excluded. A region adds `matched_box` and `matched_label`.
         """
         examples = {name: list(given) if isinstance(given, Iterator) else given
                     for name in ("like", "unlike") if (given := options.get(name)) is not None}
@@ -119,7 +122,7 @@ class Archive:
             item for one in _items(queries) for item in ([one] if _is_id(one) else files_in(one))]
         count = max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1)))
         batches = in_batches(named, count, BATCH_BYTES, _size)
-        rows, problems, remarks = [], {}, {}
+        rows, problems, remarks, findings = [], {}, {}, {}
         uncompared = 0
 
         def search(batch: list[Any]) -> list[dict[str, Any]]:
@@ -138,6 +141,8 @@ class Archive:
                     if "problem" in answer:
                         problems[str(query)] = answer["problem"]["detail"]
                     uncompared = max(uncompared, answer.get("uncompared_series", 0))
+                    if "findings" in answer:
+                        findings[str(query)] = answer["findings"]
                     if answer.get("remarks"):
                         remarks[str(query)] = answer["remarks"]
                 bar.update(len(batch))
@@ -149,7 +154,7 @@ class Archive:
                 query: "see attrs['remarks']" for query in remarks if remark in remarks[query]})
         warn_of_gaps(uncompared)
         table = self._table(rows)
-        table.attrs.update(problems=problems, remarks=remarks)
+        table.attrs.update(problems=problems, remarks=remarks, findings=findings)
         return table
 
     def upload(

@@ -30,9 +30,9 @@ struct FindingsCommand: ClusterCommand {
         sfmedir label f80c11d7e95a effusion=no
 
       JSON: a line {"type":"finding"} for each finding with name, text, author, source (its \
-      starter list), off; a line {"type":"card"} for each kind of picture with kind, patients, \
-      obstacle, and findings (name, present, absent, unknown, auroc, auroc_without, used, \
-      obstacle, campaign); then one {"type":"summary"} with learning, obstacle.
+      starter list), listed, off; a line {"type":"card"} for each kind of picture with kind, \
+      patients, obstacle, and findings (name, present, absent, unknown, auroc, auroc_without, \
+      used, obstacle, campaign); then one {"type":"summary"} with learning, obstacle.
 
       Exit codes: 0; 1 the learning has not ended within --wait; 65 unusable name or words; 66 no \
       such finding; 77 not permitted.

@@ -16,6 +16,7 @@ import {
   state,
 } from "/dom.js";
 import { addAttributes } from "/filters.js";
+import { findings } from "/findings.js";
 import { followDrops } from "/drop.js";
 import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
@@ -41,6 +42,7 @@ const VIEWS = new Map(
     review,
     tokens,
     health,
+    findings,
   }),
 );
 const FAILURES = new Map(

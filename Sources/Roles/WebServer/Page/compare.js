@@ -17,6 +17,7 @@ import {
   state,
 } from "/dom.js";
 import { FILTERS, Filters, only, uncomparedText } from "/filters.js";
+import { groupNote, offersFindings } from "/findings.js";
 import { Linking } from "/linking.js";
 import { Stack, windowOfCT, windowText, withQuery } from "/stack.js";
 import { KEYS, Viewer } from "/viewer.js";
@@ -91,6 +92,8 @@ class Reading {
     items.forEach((item, index) => {
       const title = item.isHidden ? `Case ${index + 1}` : undefined;
       item.card = card(item.found, item.href, { badge: `${index + 1}`, title });
+      const { clause } = item.found;
+      if (clause) item.card.append(h("q", { title: clause }, clause));
       item.card.onclick = (event) => {
         if (event.ctrlKey || event.metaKey || event.shiftKey) return;
         event.preventDefault();
@@ -300,6 +303,7 @@ class Search {
       ),
     );
     this.grouping.hidden = !parameters.has("head", "none");
+    this.byFindings.hidden = !parameters.has("head", "findings");
     // The id of a file begins with f. For a wider level, the search names the file.
     if (parameters.get("id")?.startsWith("f")) this.showQuery(`files/${parameters.get("id")}`);
     if (parameters.has("query")) this.showQuery(`queries/${parameters.get("query")}`);
@@ -340,6 +344,7 @@ class Search {
       (this.boxSaver = h("span", { hidden: true })),
       [...only(parameters, Object.keys(EXAMPLES))].map(example),
       (this.grouping = filters.chip("head", "none", "No groups")),
+      (this.byFindings = filters.chip("head", "findings", "By findings")),
       option("any_kind", "Any modality"),
       option("same_patient", "Same patient too"),
       h("span.gap"),
@@ -419,9 +424,12 @@ class Search {
         !remarks.includes("region_ignored") &&
         "Ordered by the box, saved boxes first. ",
       compared && `Compared only with ${compared}, and with pictures that state no ${unstated}. `,
-      head && `Grouped by ${head}; the number of cases in a group is no vote.`,
+      answer.findings
+        ? groupNote(answer.findings)
+        : head && `Grouped by ${head}; the number of cases in a group is no vote.`,
     );
     if (head) this.grouping.hidden = false;
+    if (head && !answer.findings) offersFindings().then((yes) => (this.byFindings.hidden = !yes));
     if (!results.length) return this.showNothing(compared);
     const count = Number(parameters.get("k") ?? 10);
     const items = results.map((found) => ({

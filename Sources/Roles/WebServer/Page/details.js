@@ -27,6 +27,7 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
   const leave = () => (location.hash = link(`study/${found.study_id}`));
   const facts = [
     ["Similarity", found.likeness && `${found.likeness} (${found.similarity} of 100)`],
+    ["Finding", found.clause && [found.group, ": ", h("q", found.clause)]],
     ["Matched", found.matched_box && (found.matched_label.replace("=", " ") || "an unmarked part")],
     ["Patient", linkTo("patient", joined(patientName(found), found.patient))],
     ["Age, sex", ageAndSex(found)],

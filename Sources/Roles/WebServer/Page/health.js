@@ -1,6 +1,7 @@
 // Whether the archive is safe: the answers of 'sfmedir status'. This view changes nothing.
 import { get, session } from "/api.js";
 import { $, button, counted, fill, h, moment, place, table } from "/dom.js";
+import { findingSection } from "/findings.js";
 import { sheet } from "/lists.js";
 import { mirrorSection } from "/mirror.js";
 
@@ -92,6 +93,7 @@ function draw(state) {
       h("h2", "Pictures without names"),
       h("p", `Only original CT, MR and PET slices leave, because ${state.pixel_limitation}.`),
     ],
+    findingSection(state.findings),
     h("h2", "Backlogs"),
     waiting.length ? waiting.map(backlog) : h("p.muted", "No work is known to wait."),
   );

@@ -4,6 +4,7 @@ import { patient, patientName } from "/cases.js";
 import { button, changed, counted, failed, fill, h, joined, link, loading, state } from "/dom.js";
 import { pickFiles } from "/drop.js";
 import { FILTERS, Filters, only, uncomparedText } from "/filters.js";
+import { saveAsFinding } from "/findings.js";
 import { Selection } from "/selection.js";
 import { sorted, studiesOf, studyGrid, studyTable, timeline } from "/studies.js";
 import { pickTable } from "/tables.js";
@@ -42,6 +43,7 @@ class Library {
       h(
         "div.bar",
         this.filters.form,
+        saveAsFinding(this.chosen),
         button("Open files…", () => pickFiles(false)),
         button("Open a folder…", () => pickFiles(true)),
         (session.has("uploader") || session.opensFiles()) && button("Open a table…", pickTable),

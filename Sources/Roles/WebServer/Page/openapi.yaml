@@ -232,6 +232,7 @@ paths:
                   daemons: {type: [array, "null"], description: "Each has node, role, reports, problem, alarms and refused_files. Null if the KCE does not answer."}
                   pixel_limitation: {type: string, description: "Why only original CT, MR and PET slices leave without names, or empty."}
                   mirrors: {<<: *objects, description: "Each mirrored PACS has gateway, and the keys of a line `mirror` of `sfmedir admin pacs status`. Its state is `unknown` if the gateway does not report."}
+                  findings: {$ref: "#/components/schemas/Learned"}
                   loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}
   /api/search:
     post:
@@ -254,7 +255,7 @@ paths:
          {name: robust, in: query, schema: {type: boolean},
           description: "Rank without the encoder, which a manipulated query can mislead."},
          {name: head, in: query, schema: {type: string, minLength: 1},
-          description: "Group by the plausible values of this label, or `none`. A region or examples replace the groups."},
+          description: "Group by the plausible values of this label, by the `findings` of reports, or `none`. A region or examples replace the groups."},
          {name: like, in: query, schema: &examples {type: array, maxItems: 50,
             items: {type: string, pattern: "^([0-9a-f]{16}){1,2}(:[0-9]{1,6})?$"}},
           description: "Find more like these: the ids of cases or of kept queries, perhaps with `:FRAME`.
@@ -825,6 +826,56 @@ paths:
           parameters: [{name: id, in: path, required: true, schema: *digest,
                         description: "The secret at the end of the `url` that `POST /api/downloads` returned."}],
           responses: *zip}
+  /api/findings:
+    get:
+      operationId: getFindings
+      summary: The findings that the search learns from reports; it needs the role reader
+      responses:
+        <<: *problems
+        "200": &findings
+          description: All findings, the saved ones first, and what was learned about them.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Learned"
+                  - type: object
+                    required: [findings]
+                    properties:
+                      findings:
+                        type: array
+                        items:
+                          type: object
+                          required: [name, text, author, source, listed, "off"]
+                          properties:
+                            name: {type: string}
+                            text: {type: string, description: "The search by words that a report must match."}
+                            author: {type: string, description: "Who has saved it, or empty."}
+                            source: {type: string, description: "Its starter list or campaign; empty if it is saved."}
+                            listed: {type: boolean, description: "Whether a starter list or a campaign has this name."}
+                            "off": {type: boolean, description: "Whether a listed finding is switched off."}
+    patch:
+      operationId: changeFinding
+      summary: Save, delete or restore a finding, for all readers of the site
+      description: |
+        Give `name`, and one of the other fields. Changing a listed finding, or that of another reader, needs the
+        role uploader. A site can save 50 findings. The learning follows in the background.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name]
+              minProperties: 2
+              maxProperties: 2
+              additionalProperties: false
+              properties:
+                name: {type: string, minLength: 1, maxLength: 60, description: "Letter case does not count."}
+                text: {type: string, minLength: 1, maxLength: 400, description: "Save this search by words."}
+                delete: {const: true, description: "Delete the finding, or switch a listed one off."}
+                restore: {const: true, description: "Give a listed finding its own words again."}
+      responses: {<<: *problems, "200": *findings}
   /api/lists:
     get:
       operationId: getLists
@@ -1123,6 +1174,7 @@ components:
                   frame: {type: integer, description: "Of the file, from 1."}
                   slice: {type: integer, description: "Of the series, from 1."}
                   group: {type: string, description: "The value of `head` that it illustrates. Empty: only its appearance counts."}
+                  clause: {type: string, description: "In the group of a finding: the clause of the report that affirms it, or the label."}
                   matched_box: {type: array, items: {type: integer}, description: "x, y, width and height of the part that matches `region`."}
                   matched_label: {type: string, description: "key=value, if a person has marked that part."}
         query:
@@ -1132,11 +1184,49 @@ components:
                        width: {type: integer}, height: {type: integer}}
         compared_with: {type: string, description: "The query's own kind, such as axial CT, or empty."}
         uncompared_series: *uncompared
-        head: {type: string, description: "The label that groups the results, or empty."}
+        head: {type: string, description: "The label that groups the results, `findings`, or empty."}
+        findings:
+          type: object
+          description: Present if the groups are findings of reports. One group is then `no finding`.
+          properties:
+            kind: {type: string, description: "The kind of picture, such as chest X-ray."}
+            plausible: {<<: *texts, description: "The findings that have a group."}
+            used: {<<: *texts, description: "All findings that the search can offer for this kind."}
+            caution: {type: string, description: "The sentence to show with the results."}
         remarks:
           type: array
           items: {enum: [nothing_alike, nearly_constant, may_be_manipulated, no_encoder, region_ignored,
                          encoder_failed, example_ignored, roughly_compared, incomplete]}
+    Learned:
+      type: object
+      required: [cards, learning, obstacle]
+      properties:
+        learning: {type: boolean, description: "Whether the cards lack recent changes."}
+        obstacle: {type: string, description: "Why nothing, or not everything, is learned; or empty."}
+        cards:
+          type: array
+          description: One for each kind of picture with reports.
+          items:
+            type: object
+            required: [kind, patients, obstacle, findings]
+            properties:
+              kind: {type: string}
+              patients: {type: integer}
+              obstacle: {type: string, description: "Why the kind has no head now, or empty."}
+              findings:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name: {type: string}
+                    present: {type: integer, description: "The patients with the finding."}
+                    absent: {type: integer, description: "The patients without it."}
+                    unknown: {type: integer, description: "The patients with a suspicion, or a report that was not understood."}
+                    auroc: {type: [number, "null"], description: "Of the pictures, for new patients of one device, projection and site. Null with too few patients."}
+                    auroc_without: {type: [number, "null"], description: "Of device, projection and site alone."}
+                    used: {type: boolean}
+                    obstacle: {type: string, description: "Why searches do not offer it, or empty."}
+                    campaign: {type: string, description: "The campaign whose pooled head predicts it, or empty."}
     List:
       type: object
       required: [id, name, author, own, cases, changed_at]

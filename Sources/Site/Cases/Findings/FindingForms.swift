@@ -4,9 +4,12 @@ import Messages
 /// The JSON forms of findings, which the command line and the HTTP API share.
 extension FindingDefinition {
   package var json: JSONObject {
-    [
+    let isListed =
+      !source.isEmpty || isOff
+      || StarterList.all.contains { $0.findings.contains { $0.name == name } }
+    return [
       "name": .string(name), "text": .string(words), "author": .string(author),
-      "source": .string(source), "off": .bool(isOff),
+      "source": .string(source), "listed": .bool(isListed), "off": .bool(isOff),
     ]
   }
 }

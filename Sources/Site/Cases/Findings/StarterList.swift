@@ -70,7 +70,8 @@ extension FindingDefinition {
     try require(
       words.utf8.count <= Self.maximumWordsBytes,
       "the words of a finding may have \(Self.maximumWordsBytes) bytes")
-    try require(!Word.all(in: words).isEmpty, "a finding needs words to search for")
+    // A filter has the same limit.
+    try require((1...64).contains(Word.all(in: words).count), "a finding needs 1 to 64 words")
     let query = reader.query(words)
     // A query with exclusions also requires that the reports were understood.
     try require(
