@@ -36,8 +36,9 @@ struct HeadCampaign {
       precision: closing.clean?.value ?? 0,
       precisionWithout: closing.attacked?.value ?? 0,
       margin: max(0, Double(bitPattern: closing.loss)))
+    let measure = head.kind == nil ? "precision" : "mean AUROC"
     let figures =
-      "\(head.kind == nil ? "precision" : "mean AUROC") \(Units.fixed(validation.precision, digits: 3)),"
+      "\(measure) \(Units.fixed(validation.precision, digits: 3)),"
       + " and \(Units.fixed(validation.precisionWithout, digits: 3)) without it"
     guard validation.verdict == .head else {
       throw CommandFailure(

@@ -45,11 +45,13 @@ struct FindingLearner {
       .sorted { ($1.value.count, $0.key.title) < ($0.value.count, $1.key.title) }
     for (kind, series) in largest.prefix(Self.maximumKinds) {
       let lists = StarterList.all.filter { $0.kind.isCompatible(with: kind) }
+      let numbers = learned.findings.numbers(of: lists)
+      if numbers.isEmpty { continue }
       var bySlot: [UInt8: [Picture]] = [:]
       for first in stride(from: 0, to: series.count, by: Self.pageRows) {
         let page = Array(series[first...].prefix(Self.pageRows))
         try Task.checkCancellation()
-        try await learned.read(page, for: learned.findings.numbers(of: lists), in: index)
+        try await learned.read(page, for: numbers, in: index)
         let pictures = try await index.learnedPictures(ofSeries: page.map(\.mark.number))
         for (one, entries) in zip(page, pictures) {
           for entry in entries {
@@ -187,7 +189,8 @@ struct FindingLearner {
     others.subtract(read)
     for finding in Set(kind.telling).union(kind.series.keys).sorted() {
       let words = learned.findings.active[kind.numbers[finding]].words
-      var affirming = try await index.seriesWithReport(affirming: words)
+      // The words of a pooled head may be more than a filter takes.
+      var affirming = (try? await index.seriesWithReport(affirming: words)) ?? SeriesSet()
       affirming.subtract(read)
       kind.series[finding]?.formUnion(affirming)
       if kind.telling.contains(finding) { others.subtract(affirming) }
