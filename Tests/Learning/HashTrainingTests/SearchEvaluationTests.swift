@@ -28,7 +28,9 @@ import Testing
 
   /// Returns a small network, and an encoder that tells the two classes apart without a mistake.
   private static func networks() throws -> SearchNetworks {
-    let encoder = SearchNetworks.Encoder(name: "halves", version: "1", side: 16, spread: 1) {
+    let encoder = SearchNetworks.Encoder(
+      name: "halves", version: "1", input: .init(side: 16), spread: 1
+    ) {
       pixels in
       // The first pixel is in the left half.
       let isLeftBright = pixels[0] > 125
