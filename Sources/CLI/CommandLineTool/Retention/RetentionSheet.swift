@@ -124,7 +124,7 @@ struct RetentionSheet {
     output.remark(
       printable(
         "the owner's clock says \(reply.clockToday), but the masters have not run that long; if"
-          + " that date is right, an officer confirms it with 'sfmedir admin retention --today DATE'"
+          + " that is right, an officer confirms it with 'sfmedir admin retention --today DATE'"
       ))
   }
 }

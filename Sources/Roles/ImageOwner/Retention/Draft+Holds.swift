@@ -47,8 +47,8 @@ extension Draft {
       ?? refusal
   }
 
-  /// Extends the holds over files that get another patient, study or place, so that no merge, split,
-  /// move, correction or undo ends a hold.
+  /// Extends the holds over files that get another patient, study or place, so that no merge,
+  /// split, move, correction or undo ends a hold.
   ///
   /// - Parameter record: the object that is stored with the draft.
   func extendHolds(storing record: ObjectRecord? = nil) async throws {

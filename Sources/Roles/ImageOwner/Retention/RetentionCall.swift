@@ -45,8 +45,13 @@ struct RetentionCall {
       try await DueSurvey.answer(question, call, in: draft)
     case .hold(let request):
       try await PatientRegister.prepare(request.targets, at: owner, call.context)
-      try await change { draft, _ in
-        try await HoldChanges(draft: draft, command: committer.command).place(request)
+      do {
+        try await change { draft, _ in
+          try await HoldChanges(draft: draft, command: committer.command).place(request)
+        }
+      } catch let error as RPCError where error.code == .aborted {
+        throw RPCError(
+          .aborted, "the hold is not placed, because an erasure or a change is running; try again")
       }
     case .release(let digits):
       try await change { draft, _ in
