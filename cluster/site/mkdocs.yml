@@ -79,6 +79,7 @@ nav:
       - docs/operate/sizing.md
       - docs/operate/operations.md
       - docs/operate/officers.md
+      - docs/operate/retention.md
       - docs/operate/web-server.md
       - docs/operate/pacs.md
       - docs/operate/monitoring.md

@@ -10,7 +10,7 @@ from sfmedir._http import Connection
 
 TRAITS = ["patient", "issuer", "patient_name", "birth_date", "sex"]
 STUDY = ["study_id", "date", "modalities", "description", "accession", "series", "files"]
-STUDY_COLUMNS = ["patient_id", *TRAITS, *STUDY, "stated_patient", "stated_name"]
+STUDY_COLUMNS = ["patient_id", *TRAITS, *STUDY, "stated_patient", "stated_name", "holds"]
 DOUBT_COLUMNS = ["reason", "text", "patient_id", *TRAITS]
 DOUBT_COLUMNS += [f"other_{key}" for key in ["patient_id", *TRAITS]] + ["to_merge", "to_split"]
 
@@ -32,6 +32,7 @@ class Patients:
     def show(self, name: str) -> pd.DataFrame:
         """A row for each study of each patient whom the name may mean.
 
+        `holds` lists the reasons of the legal holds that keep a study from being removed.
         `attrs["aliases"]` has the aliases of each `patient_id`.
         """
         return _studies(self._json("GET", "patients", params={"name": name})["patients"])
@@ -86,6 +87,11 @@ def _studies(patients: list[dict[str, Any]]) -> pd.DataFrame:
         | {
             "stated_patient": study["stated"]["patient"],
             "stated_name": study["stated"]["patient_name"],
+            "holds": [
+                hold["reason"]
+                for hold in patient.get("holds", [])
+                if hold["hold_id"] in study["hold_ids"]
+            ],
         }
         for patient in patients
         for study in patient["studies"]

@@ -77,6 +77,9 @@ static const struct {
     {"health.js", (const unsigned char[]){
 #embed "../WebServer/Page/health.js" suffix(, 0)
     }},
+    {"forecast.js", (const unsigned char[]){
+#embed "../WebServer/Page/forecast.js" suffix(, 0)
+    }},
     {"linking.js", (const unsigned char[]){
 #embed "../WebServer/Page/linking.js" suffix(, 0)
     }},

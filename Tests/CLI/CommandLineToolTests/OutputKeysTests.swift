@@ -156,7 +156,8 @@ import Testing
         "replacement", "given_up", "host", "rack", "zone", "reserve_bytes", "bad_shadows",
         "placed_shadows", "garbage_shadows", "distrusted", "last_audit_milliseconds",
         "unknown_shadows", "last_full_scrub_milliseconds", "scrubbed_bytes", "deleted_shadows",
-        "scrub_findings", "version", "awaits_audit", "wrong_store",
+        "scrub_findings", "version", "awaits_audit", "wrong_store", "growth_bytes_per_day",
+        "full_at_milliseconds",
       ])
     slave.freeBytes = 11
     slave.reserveBytes = 10

@@ -37,7 +37,8 @@ struct StatusCommand: ClusterCommand {
       distrusted, read-only, draining, drained, unreachable, wrong store, given up, lost), \
       problem, \
       \(SlaveHealth.keys); a line {"type":"growth"} for each of the last 12 months and each \
-      modality with \(MonthGrowth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
+      modality with \(MonthGrowth.keys); \
+      one {"type":"cluster"} with cluster, patients, studies, series, \
       files, removed_files, file_bytes, shadows, pending_uploads, pending_deletions, \
       applied_index, level, upgrade_unfinished, upgrade_awaits, repair \
       {\(RepairStatus.keys)}, missing_keys, journal {\(JournalStatus.keys)}, \

@@ -30,7 +30,7 @@ struct PatientShowCommand: ClusterCommand {
         sfmedir patient show 4711
 
       JSON: a line {"type":"patient"} for each with patient_id, patient, issuer, patient_name, \
-      birth_date, sex, aliases, different_from, withheld, studies. Without a name: a line \
+      birth_date, sex, aliases, different_from, withheld, holds, studies. Without a name: a line \
       {"type":"doubt"} for each with reason, text, patients, and the arguments merge and split \
       that decide it.
 

@@ -113,7 +113,7 @@ extension Erasure {
     if isVoid, isNew {
       throw CommandFailure(
         .temporary,
-        "nothing was erased, because a patient or a study has just changed, or has got a legal hold",
+        "nothing was erased, because a patient or a study has just changed, or is under a hold",
         advice: "repeat the command, and check what it shows")
     }
     let text =

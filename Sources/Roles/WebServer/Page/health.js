@@ -1,6 +1,7 @@
 // Whether the archive is safe: the answers of 'sfmedir status'. This view changes nothing.
 import { get, session } from "/api.js";
 import { $, button, counted, fill, h, moment, place, table } from "/dom.js";
+import { forecast } from "/forecast.js";
 import { sheet } from "/lists.js";
 
 const REFRESH_MILLISECONDS = 5000;
@@ -85,6 +86,7 @@ function draw(state) {
       h("h2", "Slaves"),
       table(["Slave", "State", "Fill", "Stored", "Free"], state.slaves.map(slaveRow)),
     ],
+    forecast(state, size),
     state.pixel_limitation && [
       h("h2", "Pictures without names"),
       h("p", `Only original CT, MR and PET slices leave, because ${state.pixel_limitation}.`),

@@ -227,10 +227,11 @@ paths:
                   safe_until: {type: [string, "null"], description: "The time up to which the slaves have all changes."}
                   not_yet_safe_files: {type: integer, description: "The files that a gateway has acknowledged, and that only it has."}
                   all_read_at: {type: [string, "null"], description: "The oldest of the slaves' last complete scrubs. Null if one has had none."}
-                  slaves: {<<: *objects, description: "Each has node, state, well, stored_bytes, free_bytes, backlog_bytes, unlocked_bytes and lock_problem, which says why Object Lock does not protect these bytes."}
+                  slaves: {<<: *objects, description: "Each has node, state, well, stored_bytes, free_bytes, growth_bytes_per_day, full_at (the time at which it will be full at that rate, or null), backlog_bytes, unlocked_bytes and lock_problem, which says why Object Lock does not protect these bytes."}
                   backlogs: {type: object, additionalProperties: {type: integer}, description: "The numbers of shadows and files that wait for each kind of background work."}
                   daemons: {type: [array, "null"], description: "Each has node, role, reports, problem, alarms and refused_files. Null if the KCE does not answer."}
                   pixel_limitation: {type: string, description: "Why only original CT, MR and PET slices leave without names, or empty."}
+                  growth: {type: [object, "null"], description: "Has counted_at and months. Each of these has month (YYYY-MM), modality, files and bytes: what the site has stored then, and still has. Null if the files are not counted yet."}
                   loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}
   /api/search:
     post:
@@ -541,7 +542,7 @@ paths:
     post:
       operationId: remove
       summary: Remove patients, studies, series or files
-      description: It needs the role uploader. The owner's `removals_per_day` limits each person.
+      description: It needs the role uploader. The owner's `removals_per_day` limits each person. A case under a legal hold stays, and its problem has the reason `UnderHold` and says why.
       parameters: [*command]
       requestBody:
         required: true
@@ -1084,6 +1085,7 @@ components:
             aliases: {type: array, items: *alias}
             different_from: {type: array, items: *id, description: The patients whom staff have declared to be others.}
             withheld: {type: boolean}
+            holds: {type: array, items: {type: object}, description: "The legal holds of the studies. Each has hold_id, reason, subject_id, placed_by and placed_at."}
             studies:
               type: array
               description: The latest first. A removed study has no files.
@@ -1092,7 +1094,8 @@ components:
                 required: [study_id, date, description, accession, modalities, series, files, stated]
                 properties: {study_id: *id, date: {type: string, description: YYYY-MM-DD}, description: {type: string},
                              accession: {type: string}, modalities: {type: array, items: {type: string}},
-                             series: {type: integer}, files: {type: integer}, stated: *alias}
+                             series: {type: integer}, files: {type: integer}, stated: *alias,
+                             hold_ids: {type: array, items: {type: string}}}
     Label:
       type: object
       required: [key, value]
