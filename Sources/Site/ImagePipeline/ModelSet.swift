@@ -21,6 +21,9 @@ public struct ModelSet: Sendable {
   /// The slot of each pooled head's encoder, by the head's key.
   public private(set) var slotOfPooledHead: [String: UInt8] = [:]
 
+  /// The heads of findings among these files. Invariant: each is for one of the encoders.
+  public private(set) var pooledFindings: [PooledFindings] = []
+
   private static let maximumHeadBytes = 16 << 20
 
   public init(_ model: HashModel, encoder: EncoderModel? = nil) {
@@ -44,7 +47,22 @@ public struct ModelSet: Sendable {
   ) throws {
     model = try HashModel(path: modelPath)
     encoders = try EncoderTable(standardPath: encoderPath, paths: furtherPaths)
-    for path in headPaths { try addHead(path) }
+    for path in headPaths where try !addFindings(path) { try addHead(path) }
+  }
+
+  /// Adds the head of findings in a file. Returns false if the file is something else.
+  private mutating func addFindings(_ path: String) throws(RPCError) -> Bool {
+    guard let file = try? Runtime.disk.read(path, maximumBytes: Self.maximumHeadBytes),
+      let pooled = try? PooledFindings(file: file)
+    else { return false }
+    guard encoders.all.contains(where: { $0.version.hasPrefix(pooled.facts.encoder) }) else {
+      throw RPCError(
+        .noModel,
+        "the pooled head \(path) cannot be used: the daemon lacks its encoder "
+          + pooled.facts.encoder.prefix(16))
+    }
+    pooledFindings.append(pooled)
+    return true
   }
 
   private mutating func addHead(_ path: String) throws(RPCError) {
@@ -90,5 +108,6 @@ public struct ModelSet: Sendable {
       + (encoder.map { "encoder \($0.name)" } ?? "no encoder")
       + encoders.further.map { ", encoder \($0.name) for \($0.use)" }.joined()
       + pooledHeads.map { ", pooled head \($0.key)" }.joined()
+      + pooledFindings.map { ", pooled findings of \($0.facts.kind)" }.joined()
   }
 }

@@ -88,6 +88,7 @@ extension NodeStatusReply {
       line["reports_to_embed"] = JSONValue(reportsToEmbed)
     }
     pixels?.add(to: &line)
+    if let findings { line["findings"] = .object(findings.cardsJSON) }
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }
 }

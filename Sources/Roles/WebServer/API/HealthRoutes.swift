@@ -49,6 +49,7 @@ struct HealthRoutes {
       "slaves": .list(state.slaves.map(Self.json)), "backlogs": .object(backlogs),
       "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
       "pixel_limitation": .string(pixels.takesSynthetic ? "" : pixels.limitation),
+      "findings": .object((user.findings ?? FindingsReply()).cardsJSON),
       "mirrors": .list(nodes.flatMap(Self.mirrors)),
       "encoders": user.encodersJSON, "encoder_problem": .string(user.encoderProblem),
       "loss_alarms_at": JSONValue(reply.daemons?.holding ?? []),

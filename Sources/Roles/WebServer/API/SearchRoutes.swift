@@ -118,6 +118,7 @@ struct SearchRoutes: Sendable {
       "remarks": JSONValue(remarks),
       "encoder": .string(summary.encoder), "not_compared": summary.notComparedJSON,
     ]
+    if let findings = summary.findings { answer["findings"] = .object(findings.json) }
     summary.coverage?.add(to: &answer)
     return answer
   }
