@@ -86,6 +86,9 @@ static const struct {
     {"mirror.js", (const unsigned char[]){
 #embed "../WebServer/Page/mirror.js" suffix(, 0)
     }},
+    {"forecast.js", (const unsigned char[]){
+#embed "../WebServer/Page/forecast.js" suffix(, 0)
+    }},
     {"linking.js", (const unsigned char[]){
 #embed "../WebServer/Page/linking.js" suffix(, 0)
     }},

@@ -2,6 +2,7 @@
 import { get, session } from "/api.js";
 import { $, button, counted, fill, h, moment, place, table } from "/dom.js";
 import { findingSection } from "/findings.js";
+import { forecast } from "/forecast.js";
 import { sheet } from "/lists.js";
 import { mirrorSection } from "/mirror.js";
 
@@ -89,6 +90,7 @@ function draw(state) {
       h("h2", "Slaves"),
       table(["Slave", "State", "Fill", "Stored", "Free"], state.slaves.map(slaveRow)),
     ],
+    forecast(state, size),
     state.pixel_limitation && [
       h("h2", "Pictures without names"),
       h("p", `Only original CT, MR and PET slices leave, because ${state.pixel_limitation}.`),
