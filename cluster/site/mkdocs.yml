@@ -68,6 +68,7 @@ nav:
   - Use:
       - docs/use/page.md
       - docs/use/search.md
+      - docs/use/findings.md
       - docs/use/research.md
       - Clients/python/README.md
       - docs/use/dicomweb.md

@@ -1,6 +1,7 @@
 import Campaigns
 import LearningMessages
 import Messages
+import RPC
 import Similarity
 import Terminal
 
@@ -68,8 +69,7 @@ struct HeadCampaign {
             validation)
         }
     }
-    // A participant's name is SITE/NAME.
-    let sites = Set(applied.counted.map { String($0.prefix { $0 != "/" }) }).sorted()
+    let sites = Set(applied.counted.map(Identity.site(of:))).sorted()
     let facts = PooledFindings.Facts(
       campaign: terms.name, encoder: head.encoder, kind: kind, names: names,
       words: names.map { head.words[$0] ?? "" }, sites: sites)

@@ -158,8 +158,6 @@ package actor CatalogueIndex {
         return
       }
     }
-    let before = progress.counts
-    defer { progress.noteChange(since: before) }
     if old != nil, !labelStamps.isEmpty, let patient = opened?.object.common.patientID,
       try catalogue.object(id)?.common.patientID ?? patient != patient
     {
@@ -169,7 +167,9 @@ package actor CatalogueIndex {
     if encoders.all.count > 1, old?.flags.contains(.toEmbed) == true { progress.labels.regroup() }
     try engine.removePictures(of: id, isKnown: old != nil)
     if old != nil || record == nil { (engine as? PostgreSQLEngine)?.noteRemoval(of: id) }
-    if let old { try catalogue.remove(id, old, from: &progress.counts) }
+    let before = progress.counts
+    let series = try old.flatMap { try catalogue.remove(id, $0, from: &progress.counts) }
+    defer { progress.noteChange(inSeries: series, since: before) }
     var labels: [UInt16: [Label]] = [:]
     if let opened, var entry = try insert(opened, digest: digest ?? 0, labels: &labels) {
       // A damaged record must neither raise the known versions nor make the index forget them.

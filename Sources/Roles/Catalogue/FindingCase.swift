@@ -80,7 +80,13 @@ extension CatalogueIndex {
 
   /// Returns whether each of these series still has all its files, and a patient who is not
   /// withheld.
-  package func keeps(_ marks: [FindingCase.Mark]) throws -> Bool {
+  ///
+  /// - Parameter withdrawals: those of ``caseStamp`` at a time when that was so.
+  package func keeps(_ all: [FindingCase.Mark], since withdrawals: UInt64) throws -> Bool {
+    let log = progress.labels.lostSeries ?? []
+    let count = caseStamp.withdrawals &- withdrawals
+    let lost = count <= log.count ? Set(log.suffix(Int(count))) : nil
+    let marks = all.filter { lost?.contains($0.number) ?? true }
     let token = try committed().engine.token(Facet(.consented))
     let found = try rows(
       "SELECT name, entry FROM (SELECT * FROM series WHERE facets LIKE '%\(token)%') series",

@@ -108,10 +108,12 @@ package struct IndexProgress: Codable, Sendable {
 
   /// Notes that an object has changed.
   ///
-  /// - Parameter before: the counts before the change.
-  mutating func noteChange(since before: Counts) {
-    labels.noteChange(
-      isLoss: counts.searchable < before.searchable || counts.withheld > before.withheld)
+  /// - Parameters:
+  ///   - series: the number of the series that had the object, or nil for a new object.
+  ///   - before: the counts before the change.
+  mutating func noteChange(inSeries series: UInt32?, since before: Counts) {
+    let isLoss = counts.searchable < before.searchable || counts.withheld > before.withheld
+    labels.noteChange(losing: isLoss ? series : nil)
   }
 
   /// Advances the position by a message, and returns whether the message ends a listing.

@@ -22,6 +22,8 @@ package struct LabelLedger: Codable, Sendable {
   private(set) var stamps: [String: Stamp] = [:]
   /// The version of all objects, from which heads of findings learn. It is nil before any change.
   private(set) var cases: Stamp?
+  /// The series of the latest `withdrawals` of ``cases``, so that a head need not check all its own.
+  private(set) var lostSeries: [UInt32]?
   /// The number of objects with each key.
   private var objects: [String: Int] = [:]
   /// The counter from which stamps are taken. It starts at random, so that the stamps of two
@@ -31,6 +33,7 @@ package struct LabelLedger: Codable, Sendable {
   /// The most keys that are tracked, because each costs a fit. The diagnosis is tracked even beyond
   /// this limit.
   private static let maximumKeys = 16
+  private static let maximumLosses = 256
   /// The label keys that name or describe a case, and so give no classes.
   private static let ignored: Set = [
     Label.patient, Label.study, Label.report, Label.system, Label.source, Label.date, Label.words,
@@ -46,11 +49,16 @@ package struct LabelLedger: Codable, Sendable {
 
   /// Counts the change of an object in ``cases``.
   ///
-  /// - Parameter isLoss: whether a file is gone, or a patient is withheld.
-  mutating func noteChange(isLoss: Bool) {
-    let former = cases ?? Stamp(revision: clock, withdrawals: clock)
-    cases = Stamp(
-      revision: former.revision + 1, withdrawals: former.withdrawals + (isLoss ? 1 : 0))
+  /// - Parameter series: the number of a series that has lost a file, or whose patient is now
+  ///   withheld; otherwise nil.
+  mutating func noteChange(losing series: UInt32?) {
+    var stamp = cases ?? Stamp(revision: clock, withdrawals: clock)
+    stamp.revision += 1
+    if let series {
+      stamp.withdrawals += 1
+      lostSeries = (lostSeries ?? []).suffix(Self.maximumLosses - 1) + [series]
+    }
+    cases = stamp
   }
 
   /// Replaces all labels of an object. A file with several values of a key has no class for it.

@@ -120,15 +120,18 @@ final class SQLCatalogue {
     values.map { _ in place }.joined(separator: ", ")
   }
 
-  /// Removes a record, and its object if that is in the catalogue.
+  /// Removes a record, and its object if that is in the catalogue. Returns the number of the
+  /// object's series.
+  @discardableResult
   func remove(_ id: ObjectID, _ entry: RecordEntry, from counts: inout IndexProgress.Counts) throws
+    -> UInt32?
   {
     entry.add(to: &counts, -1)
     try engine.run("DELETE FROM records WHERE id = ?", [.blob(id.bytes)])
     let found = try engine.first(
       "SELECT series, reports, rowid FROM objects WHERE id = ?", [.blob(id.bytes)]
     ) { (series: $0.integer(0), reports: $0.text(1), row: $0.integer(2)) }
-    guard let found else { return }
+    guard let found else { return nil }
     for ids in Self.lists(of: try object(id)?.layout) {
       try engine.run(
         "DELETE FROM named WHERE id IN (\(Self.places(ids, "?"))) AND object = ?",
@@ -137,6 +140,7 @@ final class SQLCatalogue {
     try engine.run("DELETE FROM objects WHERE id = ?", [.blob(id.bytes)])
     changed.insert(found.series)
     try reports.remove(found.reports)
+    return UInt32(clamping: found.series)
   }
 
   /// Updates the rows of changed series, and returns whether there were any. Call it between a

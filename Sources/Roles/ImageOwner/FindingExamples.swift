@@ -33,11 +33,10 @@ struct FindingExamples: HeadContribution {
       return
     }
     let list = StarterList.all.first { $0.name == question.kind }
-    let findings = zip(question.classes, question.words).map { name, words in
-      let listed = list?.findings.first { $0.name == FindingDefinition.name(from: name) }
-      return FindingDefinition(
-        name: FindingDefinition.name(from: name), words: words.isEmpty ? listed?.words ?? "" : words
-      )
+    let findings = zip(question.classes.map(FindingDefinition.name), question.words).map {
+      name, words in
+      let listed = words.isEmpty ? list?.findings.first { $0.name == name } : nil
+      return listed ?? FindingDefinition(name: name, words: words)
     }
     if let unknown = findings.first(where: \.isOff) {
       report.obstacle = "the terms must give the words of '\(unknown.name)'; no starter list has it"
@@ -52,8 +51,7 @@ struct FindingExamples: HeadContribution {
         var views: [CaseView] = []
         for record in records {
           guard let view = try? await CaseView(record, keys: owner.keys),
-            case let kind = PictureKind(view.summary.common?.dicom),
-            list?.kind.isCompatible(with: kind) ?? (kind.title == question.kind)
+            PictureKind(view.summary.common?.dicom).title == question.kind
           else { continue }
           views.append(view)
         }
@@ -115,8 +113,13 @@ struct FindingExamples: HeadContribution {
       let files = view.record.files.filter { !view.hidden.contains($0.number) }
       return ([nil] + files.map { FileID($0.fileID) }).flatMap(view.reports)
     }
-    let replaced = Set(labels.flatMap { $0.edition?.replaces ?? [] })
-    return Set(labels.filter { !replaced.contains($0.edition?.id ?? "") }.map(\.value)).sorted()
+    let replaced = Set(
+      labels.compactMap(\.edition).flatMap { edition in edition.replaces.filter { $0 != edition.id }
+      })
+    var seen: Set<String> = []
+    return labels.filter { !replaced.contains($0.edition?.id ?? "") }
+      .sorted { ($0.edition?.date ?? "", $0.value) < ($1.edition?.date ?? "", $1.value) }
+      .map(\.value).filter { seen.insert($0).inserted }
   }
 
   /// Sums the pictures, without the findings whose sums would reveal single patients.

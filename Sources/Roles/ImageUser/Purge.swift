@@ -37,7 +37,7 @@ extension ImageUser {
     let remarks = try await index.purge(kind)
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
-    _ = await findingKeeper?.current(in: snapshot.index)
+    await findingKeeper?.purge(snapshot.index)
     if kind == .erasure, cache.folder.isEnabled {
       try await watch.ask(master, CallOptions(timeout: .seconds(30)))
     }

@@ -62,12 +62,12 @@ import Testing
     let ids = try await store(64) { $0 % 2 == 1 ? Self.effusion : Self.normal }
     #expect(try await search(71).summary.findings == nil, "no query waits for a fit")
     let card = try await learned()
-    #expect(card.filter(\.value.isUsed).map(\.key) == ["effusion"])
-    #expect(card["effusion"]?.present == 32 && card["effusion"]?.absent == 32)
+    #expect(card.filter(\.value.isUsed).map(\.key) == ["pleural effusion"])
+    #expect(card["pleural effusion"]?.present == 32 && card["pleural effusion"]?.absent == 32)
 
     let (summary, results) = try await search(71)
-    #expect(summary.findings?.plausible == ["effusion"] && summary.head?.key == "findings")
-    let shown = results.filter { $0.group == "effusion" }
+    #expect(summary.findings?.plausible == ["pleural effusion"] && summary.head?.key == "findings")
+    let shown = results.filter { $0.group == "pleural effusion" }
     let without = results.filter { $0.group == FindingDefinition.noFinding }
     try #require(shown.count >= 4 && without.count >= 4)
     #expect(shown.allSatisfy { $0.clause.hasSuffix("small left effusion") })
@@ -80,18 +80,18 @@ import Testing
     let changed = shown.prefix(2).compactMap { FileID($0.fileID) }
     try await fixture.site.label(.file(changed[0]), .init(["effusion": "no"]))
     try await fixture.site.label(.file(changed[1]), .init(["report": Self.normal]))
-    let later = try await search(71).results.filter { $0.group == "effusion" }
+    let later = try await search(71).results.filter { $0.group == "pleural effusion" }
     #expect(!later.isEmpty && !later.contains { changed.map(\.bytes).contains($0.fileID) })
-    #expect(try await learned()["effusion"]?.present == 30)
+    #expect(try await learned()["pleural effusion"]?.present == 30)
 
     try await fixture.site.withhold("P0")
     #expect(try await search(71).summary.findings == nil, "not even once")
     #expect(
       await refusalOf { _ = try await search(71) { $0.head = "findings" } }?.reason == .noSuchHead)
-    #expect(try await learned()["effusion"]?.absent == 33)
+    #expect(try await learned()["pleural effusion"]?.absent == 33)
     try await fixture.remove(ids[2])
     #expect(try await search(71).summary.findings == nil, "not even once")
-    #expect(try await learned()["effusion"]?.absent == 32)
+    #expect(try await learned()["pleural effusion"]?.absent == 32)
 
     _ = try await ask(.save(FindingDefinition(name: "Left_Side", words: "left effusion")))
     #expect(try await learned()["left side"]?.isUsed == true)
@@ -100,7 +100,7 @@ import Testing
 
   @Test func fiveReportsLeaveTheSearchAsItIs() async throws {
     _ = try await store(5) { $0 % 2 == 1 ? Self.effusion : Self.normal }
-    #expect(try await learned()["effusion"]?.obstacle == "too few patients have it")
+    #expect(try await learned()["pleural effusion"]?.obstacle == "too few patients have it")
     let (summary, results) = try await search(71)
     let plain = try await search(71) { $0.withoutHead = true }.results
     #expect(summary.head == nil && results == plain)
@@ -120,7 +120,7 @@ import Testing
     }
     let other = try fixture.network.channel(
       to: fixture.server.address, of: .imageUser, as: .reader, "other")
-    for name in ["raised diaphragm", "effusion"] {
+    for name in ["raised diaphragm", "pleural effusion"] {
       let refusal = await refusalOf {
         _ = try await other.unary(
           ImageUserMethods.findings, FindingsRequest(change: .remove(name)), fixture.options)

@@ -23,7 +23,9 @@ import Words
       for (number, finding) in reader.findings.enumerated() {
         try finding.check(with: words)
         for search in finding.words.split(separator: " or ") {
-          let reports = ["There is also the \(search).", "Es besteht auch eine \(search)."]
+          let reports = ["There is also the ", "Es besteht auch eine "].map {
+            $0 + search.filter { $0 != "\"" }
+          }
           #expect(
             reports.contains { reader.verdicts(on: [number], in: [$0]) == [.affirmed] }, "\(search)"
           )
@@ -35,10 +37,17 @@ import Words
   @Test(arguments: [
     (
       0, "The heart is enlarged. Small left effusion. No pneumothorax.",
-      ["cardiomegaly", "effusion"]
+      ["cardiomegaly", "pleural effusion"]
     ),
-    (0, "Herz vergrößert. Pleuraerguss links. Kein Pneumothorax.", ["cardiomegaly", "effusion"]),
+    (
+      0, "Herz vergrößert. Pleuraerguss links. Kein Pneumothorax.",
+      ["cardiomegaly", "pleural effusion"]
+    ),
     (0, "Heart size is normal. The lungs are clear, with normal volume.", []),
+    (0, "Heart size normal with large right effusion.", ["pleural effusion"]),
+    (0, "There is subcutaneous emphysema.", []),
+    (0, "No effusion. Addendum: There is a small effusion.", ["pleural effusion"]),
+    (1, "There are rib fractures. Splenic hemorrhage. Normal brain.", []),
     (1, "Mäßige Hirnatrophie. Keine Blutung, kein Infarkt.", ["atrophy"]),
     (2, "There is a small pericardial effusion. No pleural effusion.", ["pericardial effusion"]),
   ])
@@ -48,9 +57,20 @@ import Words
 
   @Test(arguments: [
     "Possible small left effusion.", "On the prior study there was a left effusion.",
+    "Small left effusion. ADDENDUM: This is a skin fold. There is no effusion.",
+    "There is a small pericardial effusion.",
   ])
-  func aSuspicionAndThePriorStudyAreUnknown(report: String) {
-    #expect(names(in: report, of: chest, nil) == ["effusion"])
+  func aSuspicionThePriorStudyAndARetractionAreUnknown(report: String) {
+    #expect(names(in: report, of: chest, nil) == ["pleural effusion"])
+  }
+
+  @Test(arguments: [
+    ("The lungs are clear.", true), ("No acute abnormality.", true),
+    ("Herz und Lunge unauffällig.", true), ("The report is to follow.", false),
+    ("The heart is normal. There is free air under the diaphragm.", false),
+  ])
+  func onlyANormalReportStandsForNoFinding(report: String, isNormal: Bool) {
+    #expect((chest.verdicts(on: [chest.anything], in: [report]) == [.denied]) == isNormal)
   }
 
   @Test func nothingIsKnownWithoutAReport() {
@@ -64,7 +84,8 @@ import Words
       (["finding=Effusion"], .affirmed), (["finding=no effusion"], .denied),
       (["finding=normal"], .denied), (["diagnosis=left pleural effusion"], .affirmed),
       (["finding=effusion", "effusion=no"], .denied), (["effusion=no", "effusion=yes"], .affirmed),
-      (["finding=nodule"], nil), (["effusion_seen_by=meyer"], nil), (["smoker=yes"], nil),
+      (["effusion=NA"], nil), (["left_effusion=no"], nil), (["finding=nodule"], nil),
+      (["effusion_seen_by=meyer"], nil), (["smoker=yes"], nil),
     ] as [([String], Verdict?)])
   func labelsOverruleInEachSpelling(pairs: [String], verdict: Verdict?) {
     let labels = pairs.map { $0.split(separator: "=").map(String.init) }
@@ -73,7 +94,7 @@ import Words
   }
 
   @Test(arguments: [
-    ("no finding", "hernia"), ("12", "hernia"), ("a\u{202e}b", "hernia"), ("hernia", "..."),
+    ("no listed finding", "hernia"), ("12", "hernia"), ("a\u{202e}b", "hernia"), ("hernia", "..."),
     ("hernia", "no hernia"), (String(repeating: "a", count: 61), "hernia"),
     ("hernia", String(repeating: "a ", count: 201)),
   ])
@@ -90,6 +111,9 @@ import Words
     }
     #expect(kind("CR", "THORAX") == "chest X-ray" && kind("DX", "", "XR Chest PA") == "chest X-ray")
     #expect(kind("CT", "BRAIN") == "head CT" && kind("DX", "KNIE", "Chest") == "knee X-ray")
+    #expect(
+      kind("CR", "", "Knie Stellungskontrolle") == "X-ray" && kind("CT", "", "Femoral head") == "CT"
+    )
     var file = FileEntry(metadata: FileMetadata(dicom: DicomAttributes(modality: "CR")))
     #expect(PictureSetup.values(of: file, labels: []) == nil, "the derived row is missing")
     file.attributes = PictureSetup.attributes(

@@ -18,7 +18,7 @@ from cluster.lab.search.stored import Site, read_set
 # Parts of the codes that count as each finding.
 TRUTH = {
     "cardiomegaly": ["cardiomegaly", "cardiac shadow/enlarged"],
-    "effusion": ["pleural effusion"],
+    "pleural effusion": ["pleural effusion"],
     "atelectasis": ["atelectasis"],
     "opacity": ["opacity", "airspace disease", "infiltrate", "consolidation", "pneumonia"],
     "congestion": ["pulmonary edema", "pulmonary congestion"],

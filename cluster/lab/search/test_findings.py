@@ -63,10 +63,10 @@ def test_bad_reports_leave_the_search_as_it_is_and_good_ones_teach_it(
     assert list(card.index[card.used]) == [name] and card.kind[name] == "chest CT"
     assert (card.present[name], card.absent[name]) == (30, 60), "a study counts once"
     found = db.search(ill)
-    assert list(found.group.unique()) == [name, "no finding"]
+    assert list(found.group.unique()) == [name, "no listed finding"]
     assert set(found.clause.dropna()) == {"There is a moderate left pleural effusion"}
     assert found.attrs["findings"][str(ill)]["caution"] == CAUTION
-    assert list(db.search(well).group.unique()) == ["", "no finding"]
+    assert list(db.search(well).group.unique()) == ["", "no listed finding"]
     lines = cluster.command("query", ill, "-k", 10)
     assert [line["file_id"] for line in lines[:-1]] == list(found.file_id)
     assert lines[-1]["findings"]["plausible"] == [name]
@@ -110,7 +110,7 @@ def test_a_reader_saves_a_finding_and_sees_groups_and_cards(lab, encoder, chromi
         page.screenshot(path=options.out / f"findings-{name}.png", full_page=True)
 
     look(f"search?id={hospital.db.cases(patient='CT-120').id[0]}", "groups", ".strip q")
-    assert page.locator(".strip h3").all_text_contents() == ["pleural effusion", "no finding"]
+    assert page.locator(".strip h3").all_text_contents() == ["pleural effusion", "no listed finding"]
     expect(page.locator(".notes")).to_contain_text(CAUTION)
     look("library?find=left effusion", "library", ".card")
     press(page, "Save as a finding…")

@@ -62,7 +62,12 @@ struct FindingDifferential: Sendable {
       groups.append((finding, try await search.candidates(having)))
     }
     withoutFinding = try await search.candidates(
-      lists[plausible.count].filter { findings(ofSameKind: $0).map(kind.lacksFindings) == true })
+      lists[plausible.count].filter { findings(ofSameKind: $0) != nil && lacksFindings($0) })
+  }
+
+  private func lacksFindings(_ match: Match?) -> Bool {
+    guard let (series, findings) = match.flatMap({ known[$0.series] }) else { return false }
+    return kind.lacksFindings(findings, isNormal: learned.readsAsNormal(series))
   }
 
   private func findings(ofSameKind match: Match) -> [Bool?]? {
@@ -135,7 +140,7 @@ struct FindingDifferential: Sendable {
       if let group = shown.first(where: { findings[$0.finding] == true }) {
         return name(group.finding)
       }
-      return kind.lacksFindings(findings) ? others.value : ""
+      return lacksFindings(candidate.match) ? others.value : ""
     }
     return Differential(nearest: nearest) { facts($0, value(of: $0)) }
       .places(count, among: shown.map { (name($0.finding), $0.cases) } + [others])

@@ -17,7 +17,7 @@ actor FindingKeeper {
   /// The saved findings and the time of their last read, or nil before the first one.
   private var saved: (findings: [FindingDefinition], readAt: Instant)?
   /// The index's `withdrawals` for which all series of the heads were last found present.
-  private var checkedWithdrawals: UInt64?
+  private var checkedWithdrawals: UInt64 = 0
   /// The number of finished passes.
   private var passes = 0
   /// The end and the duration of the last pass.
@@ -39,10 +39,13 @@ actor FindingKeeper {
   func current(in index: CatalogueIndex) async -> LearnedFindings? {
     while var checked = learned {
       let pass = passes
+      let since = checkedWithdrawals
       let withdrawals = await index.caseStamp.withdrawals
       if withdrawals == checkedWithdrawals, pass == passes { return learned }
       for at in checked.kinds.indices where checked.kinds[at].head != nil {
-        if (try? await index.keeps(checked.kinds[at].marks)) != true { checked.kinds[at].discard() }
+        if (try? await index.keeps(checked.kinds[at].marks, since: since)) != true {
+          checked.kinds[at].discard()
+        }
       }
       guard pass == passes else { continue }
       // Another call may have found more meanwhile.
@@ -54,6 +57,16 @@ actor FindingKeeper {
       return learned
     }
     return nil
+  }
+
+  /// Drops the heads of cases that are gone, and all that was cached of reports and labels.
+  func purge(_ index: CatalogueIndex) async {
+    guard let known = await current(in: index) else { return }
+    let active = known.findings.active
+    let reader = await blocking { [store] in FindingReader(active, lists: store.lists) }
+    guard learned?.findings.active == active else { return }
+    learned?.reader = reader
+    learned?.verdicts = [:]
   }
 
   /// Fits all heads anew if that is due. Only one task may call this.
@@ -88,7 +101,7 @@ actor FindingKeeper {
   private func finish(_ new: LearnedFindings?, withoutReports stamp: LabelLedger.Stamp? = nil) {
     learned = new
     withoutReports = stamp
-    checkedWithdrawals = new?.stamp.withdrawals
+    checkedWithdrawals = new?.stamp.withdrawals ?? 0
     passes += 1
   }
 

@@ -157,7 +157,7 @@ struct FindingLearner {
           setup: (series.setup ?? []) + further)
       }
       new.head = FindingHead(examples, pooled: pooled)
-      new.describe(title, examples, pictures.map(\.series), known.findings)
+      new.describe(title, examples, pictures.map(\.series), known)
       return new
     }
   }
@@ -205,14 +205,14 @@ extension LearnedFindings.Kind {
   /// - Parameter sources: the series of each example.
   fileprivate mutating func describe(
     _ title: String, _ examples: [FindingExample], _ sources: [FindingCase],
-    _ findings: SiteFindings
+    _ learned: LearnedFindings
   ) {
     guard let head else { return }
     let patients = Set(examples.map(\.patient)).count
     card = FindingCard(kind: title, patients: UInt32(patients))
     card.findings = head.validations.enumerated().map { finding, figures in
       FindingStatus(
-        name: findings.active[numbers[finding]].name, present: UInt32(figures.present),
+        name: learned.findings.active[numbers[finding]].name, present: UInt32(figures.present),
         absent: UInt32(figures.absent),
         unknown: UInt32(patients - figures.present - figures.absent),
         auroc: figures.auroc.map { max(1, UInt32(1e6 * $0)) } ?? 0,
@@ -221,18 +221,25 @@ extension LearnedFindings.Kind {
     }
     telling = numbers.indices.filter { 10 * head.validations[$0].absent >= patients }
     for finding in head.used { series[finding] = SeriesSet() }
+    let free = zip(examples, sources).filter { lacksFindings($0.0.findings, isNormal: true) }
+    needsNormalReport = 10 * free.count { learned.readsAsNormal($0.1) } >= free.count
     var seen: Set<UInt32> = []
     for (example, source) in zip(examples, sources) where seen.insert(source.mark.number).inserted {
       marks.append(source.mark)
       for finding in series.keys where example.findings[finding] == true {
         series[finding]?.insert(source.mark.number)
       }
-      if lacksFindings(example.findings) { withoutFinding.insert(source.mark.number) }
+      if lacksFindings(example.findings, isNormal: learned.readsAsNormal(source)) {
+        withoutFinding.insert(source.mark.number)
+      }
     }
   }
 
   /// Returns whether a case is known to have none of the findings.
-  func lacksFindings(_ known: [Bool?]) -> Bool {
+  ///
+  /// - Parameter isNormal: whether its reports read as normal.
+  func lacksFindings(_ known: [Bool?], isNormal: Bool) -> Bool {
     telling.allSatisfy { known[$0] == false } && known.contains(false)
+      && (isNormal || !needsNormalReport)
   }
 }

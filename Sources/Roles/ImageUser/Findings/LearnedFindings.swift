@@ -28,6 +28,9 @@ struct LearnedFindings: Sendable {
     /// The head's findings that a case without a finding must lack. The others are in nearly all
     /// reports, as the sentences of a template are.
     var telling: [Int] = []
+    /// Whether such a case also needs a report that reads as normal. That is so unless hardly any
+    /// does, as with a template that the reader misjudges.
+    var needsNormalReport = false
     var marks: [FindingCase.Mark] = []
     var card = FindingCard()
 
@@ -41,7 +44,7 @@ struct LearnedFindings: Sendable {
   /// The version of the index's cases when the learning began.
   var stamp: LabelLedger.Stamp
   let findings: SiteFindings
-  let reader: FindingReader
+  var reader: FindingReader
   var verdicts: Verdicts = [:]
   var kinds: [Kind] = []
   /// The number of series with reports whose device is not known yet.
@@ -57,9 +60,10 @@ struct LearnedFindings: Sendable {
   }
 
   /// Reads the reports of these series, unless their verdicts on these findings are known.
-  mutating func read(_ series: [FindingCase], for numbers: [Int], in index: CatalogueIndex)
+  mutating func read(_ series: [FindingCase], for wanted: [Int], in index: CatalogueIndex)
     async throws
   {
+    let numbers = wanted + [reader.anything]
     let names = Set(series.map(\.reports)).sorted().filter { name in
       guard let known = verdicts[name] else { return true }
       return numbers.contains { known[$0] == nil }
@@ -67,12 +71,18 @@ struct LearnedFindings: Sendable {
     if names.isEmpty { return }
     let texts = try await index.reportTexts(names)
     let read = try await compute { [reader] in texts.map { reader.verdicts(on: numbers, in: $0) } }
-    let unread = [Verdict?](repeating: nil, count: findings.active.count)
+    let unread = [Verdict?](repeating: nil, count: reader.anything + 1)
     for (name, found) in zip(names, read) {
       for (number, verdict) in zip(numbers, found) {
         verdicts[name, default: unread][number] = verdict
       }
     }
+  }
+
+  /// Returns whether the reports of a series name nothing abnormal, and call something normal. They
+  /// must have been read. A series without a report is known only by its labels.
+  func readsAsNormal(_ series: FindingCase) -> Bool {
+    series.reports.isEmpty || verdicts[series.reports]?[reader.anything] == .denied
   }
 
   /// Returns the verdict on each of these findings: that of a label, or else that of the reports,

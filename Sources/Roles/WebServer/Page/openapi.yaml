@@ -1190,7 +1190,7 @@ components:
         head: {type: string, description: "The label that groups the results, `findings`, or empty."}
         findings:
           type: object
-          description: Present if the groups are findings of reports. One group is then `no finding`.
+          description: Present if the groups are findings of reports. One group is then `no listed finding`.
           properties:
             kind: {type: string, description: "The kind of picture, such as chest X-ray."}
             plausible: {<<: *texts, description: "The findings that have a group."}

@@ -8,6 +8,8 @@ import Words
 /// ``findings``. Calls compute, and take turns.
 package final class FindingReader: Sendable {
   package let findings: [FindingDefinition]
+  /// For each finding, the beginnings of the words that void a clause.
+  private let exceptions: [[String]]
   private let state: Locked<State>
 
   private struct State {
@@ -21,7 +23,7 @@ package final class FindingReader: Sendable {
   package static let labelKeys = ["finding", "findings", Label.diagnosis, Label.words]
   /// The values of such a label that deny all findings.
   private static let nothing: Set = [
-    "none", "normal", FindingDefinition.noFinding, "no findings", "keine", "unauffällig",
+    "none", "normal", "no finding", "no findings", "keine", "unauffällig",
     "normalbefund", "ohne befund",
   ]
   /// The answers of a label such as `effusion=no`, besides the spellings of yes and no.
@@ -31,14 +33,25 @@ package final class FindingReader: Sendable {
     "suspected": .suspected, "?": .suspected, "-1": .suspected, "-1.0": .suspected,
   ]
   private static let maximumLabelTexts = 10_000
+  /// The words that begin a later part of a report, and those that deny the value of a label.
+  private static let amendments = ["addendum", "correction", "nachtrag", "korrektur"]
+  private static let denials = ["no", "kein", "keine"]
 
   package init(_ findings: [FindingDefinition], lists: WordLists = .builtIn) {
     self.findings = findings
+    exceptions = findings.map(StarterList.exceptions) + [[]]
     let words = WordReader(lists)
-    state = Locked(State(words: words, queries: findings.map { words.query($0.words) }))
+    state = Locked(
+      State(words: words, queries: (findings + StarterList.signs).map { words.query($0.words) }))
   }
 
+  /// The number that stands for anything abnormal. Its verdict is `denied` for a report that names
+  /// nothing of that kind, and calls something normal.
+  package var anything: Int { findings.count }
+
   /// Returns what the reports of a case say about each of these findings.
+  ///
+  /// - Parameter reports: the texts in the order of their dates.
   package func verdicts(on numbers: [Int], in reports: [String]) -> [Verdict] {
     statements(on: numbers, in: reports).map(\.verdict)
   }
@@ -49,10 +62,39 @@ package final class FindingReader: Sendable {
   }
 
   private func statements(on numbers: [Int], in reports: [String]) -> [Words.Statement] {
-    state.withLock { state in
+    let later = reports.flatMap(Self.parts).dropFirst()
+    return state.withLock { state in
+      defer { state.words.forgetTexts() }
       let reading = state.words.reading(of: reports)
-      state.words.forgetTexts()
-      return numbers.map { reading.statement(about: state.queries[$0]) }
+      let amendments = later.map { state.words.reading(of: [$0]) }
+      return numbers.map { number in
+        let query = state.queries[number]
+        let statement = reading.statement(about: query)
+        if number == anything, statement.verdict == .unmentioned {
+          let isNormal = reading.statement(about: state.queries[number + 1]).verdict == .affirmed
+          return Words.Statement(verdict: isNormal ? .denied : .unknown, clause: "")
+        }
+        guard statement.verdict == .affirmed else { return statement }
+        let last = amendments.map { $0.statement(about: query).verdict }
+          .last { [.affirmed, .suspected, .denied].contains($0) }
+        let isVoid = statement.clause.lowercased().split { !$0.isLetter }.contains { word in
+          exceptions[number].contains { word.hasPrefix($0) }
+        }
+        // An amendment may deny only one side, so it does not make the finding absent.
+        return isVoid || last ?? .affirmed != .affirmed
+          ? Words.Statement(verdict: .unknown, clause: "") : statement
+      }
+    }
+  }
+
+  /// Divides a report before each heading of an amendment.
+  private static func parts(of report: String) -> [String] {
+    let bytes = Array(report.utf8)
+    let starts = bytes.split { !(0x61...0x7A).contains($0 | 0x20) }.filter { word in
+      word.count >= 8 && amendments.contains(String(decoding: word, as: UTF8.self).lowercased())
+    }.map(\.startIndex)
+    return zip([0] + starts, starts + [bytes.count]).map {
+      String(decoding: bytes[$0..<$1], as: UTF8.self)
     }
   }
 
@@ -64,38 +106,63 @@ package final class FindingReader: Sendable {
     -> [(verdict: Verdict, label: Label)?]
   {
     var found = [(rank: Int, verdict: Verdict, label: Label)?](repeating: nil, count: numbers.count)
-    for label in labels where !label.isReport {
-      let namesFindings = Self.labelKeys.contains(label.key)
-      let value = label.value.withoutOuterBlanks.lowercased()
-      let answer = Self.answers[value] ?? CellWords.isYes(value).map { $0 ? .affirmed : .denied }
-      guard namesFindings || answer != nil else { continue }
-      let stated = verdicts(ofLabel: namesFindings ? label.value : label.key)
+    for label in labels {
+      guard let stated = verdicts(of: label) else { continue }
       for (at, number) in numbers.enumerated() {
-        let verdict = namesFindings ? stated[number] : stated[number] == .affirmed ? answer : nil
-        guard let verdict, let order = [.affirmed, .denied, .suspected].firstIndex(of: verdict),
-          case let rank = order + (namesFindings ? 3 : 0), rank < found[at]?.rank ?? .max
+        guard let order = [.affirmed, .denied, .suspected].firstIndex(of: stated[number]),
+          case let rank = order + (Self.labelKeys.contains(label.key) ? 3 : 0),
+          rank < found[at]?.rank ?? .max
         else { continue }
-        found[at] = (rank, verdict, label)
+        found[at] = (rank, stated[number], label)
       }
     }
     return found.map { $0.map { ($0.verdict, $0.label) } }
   }
 
-  /// Returns what the key or the value of a label says about each finding.
-  private func verdicts(ofLabel typed: String) -> [Verdict] {
-    if let known = state.withLock({ $0.labelTexts[typed] }) { return known }
-    let text = FindingDefinition.name(from: typed)
-    let read = verdicts(on: Array(findings.indices), in: [text])
-    // A few words may not show their language, so a finding's own name needs no reading.
-    let all = zip(findings, read).map { finding, verdict -> Verdict in
-      if text == finding.name { return .affirmed }
-      return Self.nothing.contains(text) || text == "no \(finding.name)" ? .denied : verdict
+  /// Returns what a label says about each finding, or nil if it is about something else.
+  private func verdicts(of label: Label) -> [Verdict]? {
+    let value = label.value.withoutOuterBlanks
+    guard Self.labelKeys.contains(label.key) else {
+      let word = value.lowercased()
+      guard !label.isReport, !CellWords.isMissing(value),
+        let answer = Self.answers[word] ?? CellWords.isYes(word).map({ $0 ? .affirmed : .denied })
+      else { return nil }
+      return verdicts(about: label.key, answer)
     }
-    state.withLock { state in
+    // A patient's diagnosis says little about each of that patient's pictures.
+    if label.level == .patient, label.key.hasPrefix(Label.diagnosis) { return nil }
+    let text = FindingDefinition.name(from: value)
+    if Self.nothing.contains(text) { return findings.map { _ in .denied } }
+    let words = text.split(separator: " ", maxSplits: 1).map(String.init)
+    return words.count == 2 && Self.denials.contains(words[0])
+      ? verdicts(about: words[1], .denied) : verdicts(about: text, .affirmed)
+  }
+
+  /// Returns what an answer about a subject says about each finding.
+  ///
+  /// A subject affirms each finding whose words it has. It denies only one that it wholly covers:
+  /// "no pneumonia" leaves room for another opacity.
+  private func verdicts(about typed: String, _ answer: Verdict) -> [Verdict] {
+    let key = "\(answer) \(typed)"
+    if let known = state.withLock({ $0.labelTexts[key] }) { return known }
+    let subject = FindingDefinition.name(from: typed)
+    let read = verdicts(on: Array(findings.indices), in: [subject])
+    return state.withLock { state in
+      let all = zip(findings, read).map { finding, verdict -> Verdict in
+        // A few words may not show their language, so a finding's own name needs no reading.
+        if subject == finding.name { return answer }
+        guard verdict == .affirmed else { return .unknown }
+        if answer == .affirmed { return answer }
+        let covers =
+          !finding.name.contains(" or ")
+          && state.words.reading(of: [finding.name]).statement(about: state.words.query(subject))
+            .verdict == .affirmed
+        return covers ? answer : .unknown
+      }
       if state.labelTexts.count >= Self.maximumLabelTexts { state.labelTexts = [:] }
-      state.labelTexts[typed] = all
+      state.labelTexts[key] = all
+      return all
     }
-    return all
   }
 }
 

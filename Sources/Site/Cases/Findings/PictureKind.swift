@@ -9,7 +9,9 @@ package struct PictureKind: Hashable, Sendable {
   /// The region of the body in lower case. Empty if the picture states none.
   let region: String
 
-  private static let chestWords = ["CHEST", "THORAX", "TORAX", "LUNG", "CXR"]
+  private static let chestWords = ["CHEST", "THORAX", "TORAX", "CXR"]
+  /// The words before "head" that name no head.
+  private static let otherHeads = ["FEMORAL", "HUMERAL", "RADIAL", "FIBULAR", "PANCREATIC"]
   private static let headParts = ["HEAD", "BRAIN", "SKULL", "SCHAEDEL", "SCHÄDEL", "CCT"]
 
   package var title: String {
@@ -44,8 +46,11 @@ extension PictureKind {
 
   private static func region(namedBy text: String) -> String? {
     let words = Vocabulary.words(in: text)
-    let isChest = words.contains { word in chestWords.contains { word.contains($0) } }
-    let isHead = words.contains(where: headParts.contains)
+    let isChest = words.contains { word in
+      word.hasPrefix("LUNG") || chestWords.contains { word.contains($0) }
+    }
+    let isHead =
+      words.contains(where: headParts.contains) && !words.contains(where: otherHeads.contains)
     return isChest == isHead ? nil : isChest ? "chest" : "head"
   }
 }

@@ -9,9 +9,17 @@ package struct StarterList: Sendable {
   package let kind: PictureKind
   package private(set) var findings: [FindingDefinition] = []
 
+  /// The beginnings of the words that void a clause, by the finding's name. Those under the empty
+  /// name hold for all findings.
+  private var exceptions: [String: [String]] = [:]
+
   package var name: String { kind.title }
 
-  package static let all: [StarterList] = {
+  package static let all = Array(sections.dropLast())
+  /// The searches for anything abnormal, and for something that is called normal.
+  static let signs = sections[sections.count - 1].findings
+
+  private static let sections: [StarterList] = {
     var lists: [StarterList] = []
     for line in String(cString: sfm_starter_findings()).split(separator: "\n")
     where !line.hasPrefix("#") {
@@ -25,16 +33,28 @@ package struct StarterList: Sendable {
     return lists
   }()
 
-  /// Adds a line with the name of a finding, or with the searches of one language.
+  private init(kind: PictureKind) { self.kind = kind }
+
+  /// Adds a line with the name of a finding, with the searches of one language, or with exceptions.
   private mutating func add(_ line: Substring) {
     guard line.hasPrefix(" ") else {
       return findings.append(FindingDefinition(name: String(line), source: name))
     }
-    let searches = line.drop { $0 != ":" }.dropFirst().split(separator: ",")
-    let known = findings[findings.count - 1].words
-    findings[findings.count - 1].words =
-      ((known.isEmpty ? [] : [known]) + searches.map { String($0).withoutOuterBlanks })
-      .joined(separator: " or ")
+    let entries = line.drop { $0 != ":" }.dropFirst().split(separator: ",")
+      .map { String($0).withoutOuterBlanks }
+    if line.hasPrefix("  not:") {
+      exceptions[findings.last?.name ?? "", default: []] += entries
+    } else if var last = findings.popLast() {
+      last.words = ((last.isOff ? [] : [last.words]) + entries).joined(separator: " or ")
+      findings.append(last)
+    }
+  }
+
+  /// Returns the beginnings of the words that void a clause about a finding. A finding that a person
+  /// has saved has none.
+  static func exceptions(of finding: FindingDefinition) -> [String] {
+    let own = all.first { $0.name == finding.source }?.exceptions
+    return ["", finding.name].flatMap { own?[$0] ?? [] }
   }
 }
 
@@ -42,7 +62,7 @@ extension FindingDefinition {
   /// The name of the head of findings, which a query can ask for.
   package static let head = "findings"
   /// The group of the cases whose reports affirm and suspect none of the findings.
-  package static let noFinding = "no finding"
+  package static let noFinding = "no listed finding"
 
   package static let maximumNameBytes = 60
   package static let maximumWordsBytes = 400
