@@ -222,7 +222,7 @@ struct Session: Sendable {
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
       let entry = try draft.commit(isNote ? .note : .object, title: title, instanceUID: uid)
       services.forwarder.add([(entry, header?.string(.seriesUID))])
-      services.arrivals.note(uid, header: header, sizeBytes: entry.sizeBytes)
+      services.arrivals.note(uid, header: header, sizeBytes: entry.sizeBytes, from: title)
     }
     return .success
   }

@@ -62,7 +62,11 @@ package struct ListedValues: OptionSet, Hashable, Sendable, CustomStringConverti
     if listed == stored { return false }
     let (own, other) = (letters(of: listed), letters(of: stored))
     if own.isEmpty || own == other { return false }
-    return own.count >= other.count || own.filter(\.isASCII) != other.filter(\.isASCII)
+    var rest = own[...]
+    for letter in other {
+      if letter == rest.first { rest.removeFirst() } else if letter.isASCII { return true }
+    }
+    return !rest.isEmpty
   }
 
   private static func letters(of text: String) -> String {

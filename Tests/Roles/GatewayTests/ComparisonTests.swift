@@ -60,6 +60,53 @@ import Testing
     }
   }
 
+  @Test func aPACSThatFindsNothingInAWideRangeHidesNoStudy() async throws {
+    try await Hospital.run { hospital throws in
+      hospital.change { $0.habits.earliestDate = "19000101" }
+      hospital.archive(study(1) + study(2, date: "19000102"))
+      #expect(try await hospital.sync().map(\.fetched) == [1, 1])
+    }
+  }
+
+  @Test(arguments: [nil, 12] as [Int?])
+  func aCutListHidesNeitherASecondEchoNorWhatACountLeavesOut(stated: Int?) async throws {
+    try await Hospital.run { hospital throws in
+      hospital.change {
+        $0.habits.limit = (10, .success)
+        $0.habits.count = { $0 == 1 ? 1 : stated }
+      }
+      let objects = study(1, objects: stated == nil ? 10 : 14)
+      hospital.archive(Array(objects.prefix(stated ?? 10)))
+      _ = try await hospital.sync()
+      hospital.archive(objects.map { $0.with(.instanceUID, "4" + $0.short(.instanceUID)) })
+      #expect(try await hospital.proof().bool("complete") == false)
+      _ = try await hospital.sync()
+      #expect(hospital.state.stored.count == hospital.state.archived.count)
+    }
+  }
+
+  @Test func aStudyThatGrowsDuringAProofIsComparedAgain() async throws {
+    try await Hospital.run { hospital throws in
+      hospital.archive(study(1))
+      _ = try await hospital.sync()
+      hospital.change { $0.habits.lateGrowth = study(1, objects: 2) }
+      let proof = try await hospital.proof()
+      #expect(proof.causes == ["not_fetched"] && proof.bool("complete") == false)
+      #expect(proof["listed"] == .object(["studies": 1, "series": 1, "objects": 2]))
+    }
+  }
+
+  @Test func aCorrectionThatTheOwnerDropsIsNotBlamedOnThePACS() async throws {
+    try await Hospital.run { hospital throws in
+      hospital.archive(study(1))
+      _ = try await hospital.sync()
+      hospital.archive(study(1).map { $0.with(.patientName, "Former") })
+      hospital.change { $0.corrected = ["3.1.1"] }
+      _ = try await hospital.sync()
+      #expect(try await hospital.proof().causes == ["dropped"])
+    }
+  }
+
   @Test func aCountThatIsTooHighNeverEndsAsComplete() async throws {
     try await Hospital.run { hospital throws in
       hospital.change { $0.habits.count = { $0 == 2 ? 3 : $0 } }

@@ -12,6 +12,10 @@ struct PACSHabits {
   /// It sends no match at all if a list is too long.
   var refusesLongLists = false
   var matchesRanges = true
+  /// It finds nothing in a range of dates with an end before this date.
+  var earliestDate = ""
+  /// The instances that it gets with the next list of instances.
+  var lateGrowth: [DataSet] = []
   /// Turns the true number of related entities into the stated one.
   var count: @Sendable (Int) -> Int? = { $0 }
   /// The values that its database has for all studies, but not its files.
@@ -44,6 +48,7 @@ extension Hospital {
         let value = state.habits.listed[tag] ?? object.string(tag) ?? ""
         if [.da, .tm].contains(tag.vr), key.contains("-"), state.habits.matchesRanges {
           let ends = key.split(separator: "-", omittingEmptySubsequences: false)
+          if tag == .studyDate, ends[0] < state.habits.earliestDate { return false }
           return !value.isEmpty && ends[0] <= value && (ends[1].isEmpty || value <= ends[1])
         }
         if tag.vr == .ui { return key.split(separator: "\\").contains(value[...]) }
@@ -76,6 +81,7 @@ extension Hospital {
       try await peer.send(response)
       try await peer.send(data: match.bytes)
     }
+    if level == "IMAGE" { archive(habits.lateGrowth) }
     return isCut ? habits.limit.ending : .success
   }
 

@@ -84,6 +84,19 @@ import Testing
     }
   }
 
+  @Test func equalCountsDoNotHealAStudyWithAReplacedObject() async throws {
+    try await Hospital.run { hospital in
+      hospital.archive(study(1, objects: 2))
+      hospital.change {
+        $0.stored = ["3.1.1": study(1)[0].bytes, "3.1.9": study(1, objects: 9)[8].bytes]
+        $0.habits.unreadable = ["3.1.2"]
+      }
+      #expect(await hospital.round().state == .incomplete)
+      try await hospital.restart()
+      #expect(await hospital.round().state == .incomplete)
+    }
+  }
+
   @Test func aMirrorWhosePACSIsAwayFailsAndThenIsBehind() async throws {
     try await Hospital.run { hospital in
       await hospital.round()

@@ -62,7 +62,7 @@ import Testing
 
   @Test(arguments: [
     ("MÜLLER^ANNA^^", false), ("M?ller^Anna", false), ("", false), ("Möller^Anna", true),
-    ("Müller^Anne", true), ("Müller", true),
+    ("Müller^Anne", true), ("Müller", true), ("Mёller^Anna", true), ("Ким", true),
   ])
   func aNameDiffersOnlyByItsLetters(name: String, differs: Bool) {
     let values = ListedValues(

@@ -111,6 +111,8 @@ struct PacsProofCommand: ClusterCommand {
     output.print(
       printable("\(text("pacs")), \(period), \(undated) undated studies, at \(text("finished_at"))")
     )
+    let signer = "\(text("gateway")) of the site \(text("site")) in the cluster \(text("cluster"))"
+    output.print(printable("at \(text("pacs_address")), compared by \(signer)"))
     let levels = ["studies", "series", "objects"]
     var table = Table([.init("")] + levels.map { .init($0, .right) })
     for (title, key) in [("listed by the PACS", "listed"), ("here and readable", "readable")] {
@@ -118,6 +120,12 @@ struct PacsProofCommand: ClusterCommand {
       table.add([title] + levels.map { "\(counts.integer($0) ?? 0)" })
     }
     output.print(table)
+    if statement.bool("bytes_read") != true {
+      output.print("only descriptions were read, no pixels")
+    }
+    if let count = statement.integer("own_answers"), count > 0 {
+      output.print("\(Units.count(count, "further object")) \"Similar cases\", never stored")
+    }
     let entries = ["gaps", "differences"].flatMap { statement.objects($0) ?? [] }
     for entry in entries.prefix(20) {
       let count = entry.integer("objects").flatMap { $0 > 0 ? Units.count($0, "object") : nil }

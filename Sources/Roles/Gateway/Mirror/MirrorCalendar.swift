@@ -53,8 +53,15 @@ struct MirrorCalendar: Sendable {
   /// The results of the days that one comparison covers.
   struct Tally {
     fileprivate var days: [Int?: MirrorDay] = [:]
+    /// The hashes of the UIDs of each day's incomplete studies.
+    private(set) var faulty: [Int?: Set<Int>] = [:]
 
-    init(gaps: [ListingGap]) { for gap in gaps { self[gap.day].isComplete = false } }
+    init(gaps: [ListingGap]) {
+      for gap in gaps {
+        self[gap.day].isComplete = false
+        faulty[gap.day] = []
+      }
+    }
 
     private subscript(day: Int?) -> MirrorDay {
       get { days[day] ?? MirrorDay(date: date(day), isCompared: true, isComplete: true) }
@@ -65,18 +72,22 @@ struct MirrorCalendar: Sendable {
       let faults = outcome.faults
       self[outcome.day].studies += 1
       self[outcome.day].missingObjects += UInt64(faults.reduce(0) { $0 + $1.count })
-      if !faults.isEmpty { self[outcome.day].isComplete = false }
+      if !faults.isEmpty {
+        self[outcome.day].isComplete = false
+        faulty[outcome.day, default: []].insert(outcome.uid.hashValue)
+      }
       if outcome.hasWrongCounts { self[outcome.day].hasWrongCounts = true }
     }
   }
 
-  /// Replaces these days, or for nil the studies without a date.
-  mutating func replace(_ range: ClosedRange<Int>?, with tally: Tally) {
-    for day in days.keys where range.map({ day.map($0.contains) == true }) ?? (day == nil) {
-      days[day] = nil
-    }
-    days.merge(tally.days) { $1 }
-    if range == nil, days[nil] == nil { days[nil] = MirrorDay(isCompared: true, isComplete: true) }
+  /// Replaces these days, or for nil the studies without a date. Returns whether one has changed.
+  mutating func replace(_ range: ClosedRange<Int>?, with tally: Tally) -> Bool {
+    var new = tally.days
+    if range == nil, new.isEmpty { new[nil] = MirrorDay(isCompared: true, isComplete: true) }
+    let old = days.filter { day, _ in range.map { day.map($0.contains) == true } ?? (day == nil) }
+    for day in old.keys { days[day] = nil }
+    days.merge(new) { $1 }
+    return new != old
   }
 
   /// Marks the days with studies as incomplete, or else the last one.

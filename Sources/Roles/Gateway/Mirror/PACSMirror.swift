@@ -36,6 +36,14 @@ final class PACSMirror: Sendable {
     /// The last search of the whole PACS for studies without a date.
     var sweep: (uids: [String], gaps: [ListingGap], round: UInt64, givesCounts: Bool)?
     var givesCounts = true
+    /// The days on which that search has seen more studies than the calendar, with their number.
+    var sighted: [Int: Int] = [:]
+    /// The incomplete studies of the incomplete days that this process has compared.
+    var faulty: [Int?: Set<Int>] = [:]
+    /// When the job for the past has last ended a step or a batch.
+    var pastMovedAt = Runtime.clock.wallTime()
+    /// Whether the file lacks a change of a day, and when it was written.
+    var saved = (isOutdated: false, time: Instant.now)
     var speed = Speed()
     /// The studies of waiting days that the running step has finished.
     var copied: UInt64 = 0
@@ -138,9 +146,14 @@ final class PACSMirror: Sendable {
           guard RemotePACS.isFaultOfAnswer(error), !Task.isCancelled,
             state.withLock({ $0.problems[.past]?.count ?? 0 >= 3 })
           else { throw error }
-          state.withLock { $0.calendar.fail(days) }
+          try await change { $0.calendar.fail(days) }
         }
-        try await change { $0.calendar.reachedDay = days.lowerBound }
+        // Most steps change nothing else, and a large PACS has thousands in a round.
+        let saved = state.withLock {
+          $0.calendar.reachedDay = days.lowerBound
+          return $0.saved
+        }
+        if saved.isOutdated || Instant.now > saved.time + .seconds(30) { try await change { _ in } }
       case .undated:
         try await compareUndated(round: round, isDue: isDue(0))
         try await finishRound()
@@ -200,7 +213,10 @@ final class PACSMirror: Sendable {
     do {
       if let text = await refusal() { throw RPCError(.pacsFailed, text) }
       let next = try await step()
-      state.withLock { $0.problems[job] = nil }
+      state.withLock {
+        $0.problems[job] = nil
+        if job == .past { $0.pastMovedAt = Runtime.clock.wallTime() }
+      }
       return next
     } catch {
       if Task.isCancelled { return .done }
@@ -243,7 +259,7 @@ final class PACSMirror: Sendable {
   ///
   /// - Parameter isDue: says whether it is a day's turn to be compared object by object.
   private func compare(_ days: ClosedRange<Int>, isDue: (Int) -> Bool) async throws {
-    let calendar = state.withLock { $0.calendar }
+    let (calendar, sighted) = state.withLock { ($0.calendar, $0.sighted) }
     let expected = calendar.studies.filter { days.contains($0.key) }
     func isTrusted(_ day: Int) -> Bool {
       calendar.days[day].map { $0.isCompared && !$0.hasWrongCounts } == true && !isDue(day)
@@ -259,7 +275,11 @@ final class PACSMirror: Sendable {
       comparison = try await self.comparison(relearns: true)
       listing = try await comparison.list(days, expected: expected, isThorough: true)
     }
-    try await compare(listing, as: days, with: &comparison) { $0.day.map(isTrusted) == true }
+    for (day, count) in sighted
+    where days.contains(day) && listing.studies.count(where: { $0.day == day }) < count {
+      listing.gaps.append(ListingGap(day: day, text: "the PACS does not find all by their date"))
+    }
+    try await compare(listing, as: days, with: comparison) { $0.day.map(isTrusted) == true }
   }
 
   private func compareUndated(round: UInt64, isDue: Bool) async throws {
@@ -267,7 +287,12 @@ final class PACSMirror: Sendable {
     // A PACS without counts lists each study's objects anyway, which costs more than a search.
     let known = last.flatMap { $0.givesCounts && round < $0.round + Self.sweepRotation ? $0 : nil }
     var comparison = try await comparison()
-    var listing = try await comparison.listUndated(known: known?.uids)
+    var dated: [Int: Set<Int>] = [:]
+    var listing = try await comparison.listUndated(known: known?.uids) { study in
+      if let day = study.day { dated[day, default: []].insert(study.uid.hashValue) }
+      return false
+    }
+    if known == nil { try await expect(dated.mapValues(\.count)) }
     listing.gaps += known?.gaps ?? []
     state.withLock {
       $0.sweep = (
@@ -276,11 +301,22 @@ final class PACSMirror: Sendable {
       )
     }
     let isTrusted = row?.hasWrongCounts == false && !isDue
-    try await compare(listing, as: nil, with: &comparison) { _ in isTrusted }
+    try await compare(listing, as: nil, with: comparison) { _ in isTrusted }
+  }
+
+  /// Compares those past days again on which a search has seen more studies than their dates found.
+  private func expect(_ studies: [Int: Int]) async throws {
+    let recent = Self.recent(at: Runtime.clock.wallMilliseconds())
+    try await change { state in
+      let known = state.calendar.studies
+      state.sighted = studies.filter { !recent.contains($0.key) && $0.value > known[$0.key] ?? 0 }
+      for day in state.sighted.keys { state.calendar.fail(day...day) }
+      state.retries += state.sighted.keys.sorted()
+    }
   }
 
   private func compare(
-    _ listing: Comparison.Listing, as days: ClosedRange<Int>?, with comparison: inout Comparison,
+    _ listing: Comparison.Listing, as days: ClosedRange<Int>?, with comparison: Comparison,
     trustsCount: (PACSStudy) -> Bool
   ) async throws {
     let studies = Dictionary(grouping: listing.studies.compactMap(\.day)) { $0 }.mapValues(\.count)
@@ -293,23 +329,49 @@ final class PACSMirror: Sendable {
     var tally = MirrorCalendar.Tally(gaps: listing.gaps)
     var last = (time: Runtime.clock.wallTime(), bytes: remote.receivedBytes)
     var copied: UInt64 = 0
-    try await comparison.compare(listing.studies, trustsCount: trustsCount) { outcomes in
+    let recent = Self.recent(at: last.time.milliseconds)
+    // Equal counts must not heal a study whose objects have differed.
+    let (known, faulty) = state.withLock { ($0.calendar.days, $0.faulty) }
+    func isSound(_ study: PACSStudy) -> Bool {
+      known[study.day]?.isComplete == true
+        || faulty[study.day]?.contains(study.uid.hashValue) == false
+    }
+    try await comparison.compare(listing.studies) {
+      trustsCount($0) && isSound($0)
+    } report: { outcomes in
+      if days.map({ $0.upperBound < recent.lowerBound }) != false {
+        state.withLock { $0.pastMovedAt = Runtime.clock.wallTime() }
+      }
       for outcome in outcomes { tally.add(outcome) }
       let new = outcomes.count { $0.day.map(waiting.contains) == true }
       let before = exchange(&last, with: (Runtime.clock.wallTime(), remote.receivedBytes))
       copied += UInt64(new)
       if new > 0 { measure(studies: new, bytes: last.bytes - before.bytes, since: before.time) }
     }
-    try await change { [tally, habits = comparison.habits, copied] in
-      $0.calendar.replace(days, with: tally)
-      $0.copied -= min($0.copied, copied)
-      if habits.longest >= $0.habits?.longest ?? .max { $0.habits = habits }
+    let hasChanged = state.withLock { state in
+      for day in faulty.keys where days.map({ day.map($0.contains) == true }) ?? (day == nil) {
+        state.faulty[day] = nil
+      }
+      state.faulty.merge(tally.faulty) { $1 }
+      if comparison.habits.longest >= state.habits?.longest ?? .max {
+        state.habits = comparison.habits
+      }
+      guard state.calendar.replace(days, with: tally) else { return false }
+      state.copied -= min(state.copied, copied)
+      state.saved.isOutdated = true
+      state.shown = state.calendar.status()
+      return true
     }
+    // A step of the round saves the calendar with its position.
+    if hasChanged, days?.count ?? 1 == 1 { try await change { _ in } }
   }
 
   @discardableResult
   private func change(_ body: (inout State) -> Void) async throws -> MirrorStatus {
-    state.withLock(body)
+    state.withLock {
+      body(&$0)
+      $0.saved = (false, .now)
+    }
     try await blocking { [self] in
       try file.withLock { _ in
         try disk.createDirectories(path.parentFolder)
@@ -358,8 +420,8 @@ final class PACSMirror: Sendable {
   }
 
   var status: MirrorStatus {
-    let (progress, problems, speed, copied) = state.withLock {
-      ($0.calendar.progress, $0.problems, $0.speed, $0.copied)
+    let (progress, problems, speed, copied, pastMovedAt) = state.withLock {
+      ($0.calendar.progress, $0.problems, $0.speed, $0.copied, $0.pastMovedAt)
     }
     var status = state.withLock { $0.shown }
     let now = Runtime.clock.wallMilliseconds()
@@ -372,6 +434,10 @@ final class PACSMirror: Sendable {
       last ?? Timestamp(milliseconds: progress.beganAtMilliseconds), problems[.past]?.since,
     ]
     status.lagSeconds = UInt64(starts.compactMap { $0 }.map(allowedSeconds).max() ?? 0)
+    // One step of the past may search the whole PACS, so it gets a day.
+    if case let seconds = allowedSeconds(since: pastMovedAt), .seconds(seconds) > interval * 288 {
+      status.lagSeconds = max(status.lagSeconds, UInt64(seconds))
+    }
     // The first comparison of the recent days copies a whole week.
     let intervals = last == nil && problems.isEmpty ? 288 : 24
     status.isBehind = .seconds(status.lagSeconds) > interval * intervals

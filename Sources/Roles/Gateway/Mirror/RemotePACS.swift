@@ -31,6 +31,10 @@ final class RemotePACS: Sendable {
   let arrivals: Arrivals
   let peer: PACSPeer
   let memory = Locked(Memory())
+  /// The calling titles under which the PACS sends what it is asked for.
+  let senders = Locked<Set<String>>([])
+  /// The time until which one batch runs at once, because the PACS has refused more.
+  let serialUntil = Locked(Instant.now)
   /// The bytes that have arrived, and the time from which the rate allows more.
   private let traffic = Locked((bytes: UInt64(0), freeAt: Instant.now))
 
@@ -60,6 +64,12 @@ final class RemotePACS: Sendable {
     if ofRate > .zero { return ofRate }
     let isFull = context.spool.usedBytes > context.spool.quotaBytes / 2 && !forwarder.isIdle
     return isFull ? .milliseconds(200) : nil
+  }
+
+  /// Whether the last copy of an instance is still in the spool, or the owner has dropped it.
+  func isUnkept(_ instanceUID: String) -> Bool {
+    forwarder.isSpooled(instanceUID)
+      || senders.withLock { $0 }.contains { context.unkept.has(instanceUID, from: $0) }
   }
 
   func remember(_ change: (inout Memory) -> Void) {

@@ -1,8 +1,6 @@
 import Base
-import Dicom
 import Messages
 import RPC
-import SiteClient
 
 /// Runs the comparisons of `pacs sync` and `pacs proof`.
 ///
@@ -104,80 +102,5 @@ final class RequestedComparisons: Sendable {
 
   private func stop(_ id: UInt64) {
     jobs.withLock { $0.removeValue(forKey: id) }?.state.withLock { $0.task }?.cancel()
-  }
-}
-
-/// Compares a period object by object, as a person has asked.
-struct PeriodComparison: Sendable {
-  typealias Send = @Sendable (ComparePacsReply) async throws -> Void
-
-  private let request: ComparePacsRequest
-  private let remote: RemotePACS
-  private let days: ClosedRange<Int>
-  /// The beginning of the proof, or nil if none is wanted.
-  private let proof: Proof?
-
-  init(_ request: ComparePacsRequest, _ remote: RemotePACS, proof: Proof?) throws {
-    let all = PACSStudy.allDays
-    guard let first = request.since.isEmpty ? all.lowerBound : PACSStudy.day(of: request.since),
-      let last = request.until.isEmpty ? all.upperBound : PACSStudy.day(of: request.until),
-      first <= last
-    else {
-      throw RPCError(.invalidArgument, "the dates must be YYYYMMDD from 1850 to 2199, in order")
-    }
-    self.request = request
-    self.remote = remote
-    self.proof = proof
-    days = first...last
-  }
-
-  func run(_ send: Send) async throws {
-    var proof = proof
-    do {
-      try await compare(send) { outcomes, gaps in
-        proof?.add(outcomes, gaps)
-        let lists = gaps.map {
-          ComparedStudy(
-            date: $0.day.map { CalendarDay(number: $0).text } ?? "", problem: $0.text, isCut: true)
-        }
-        for some in (lists + outcomes.map(\.message)).calls(sizeBytes: { $0.encodedByteCount }) {
-          try await send(ComparePacsReply(studies: some))
-        }
-        for some in outcomes.flatMap(\.instanceUIDs).calls() {
-          try await send(ComparePacsReply(instanceUids: some))
-        }
-      }
-    } catch {
-      let cause = remote.describe(error)
-      guard proof != nil, !Task.isCancelled else { throw cause }
-      proof?.interruption = (cause as? RPCError)?.message ?? "\(cause)"
-    }
-    guard let proof else { return }
-    for reply in try await compute({ try proof.signed() }) { try await send(reply) }
-    await remote.context.record("signed proof", proof.summary)
-  }
-
-  private func compare(
-    _ send: Send, _ report: ([StudyOutcome], [ListingGap]) async throws -> Void
-  ) async throws {
-    var comparison = Comparison(remote)
-    comparison.fetches = request.kind == .fetch
-    comparison.trustsMemory = request.kind != .fetch
-    comparison.returnsUIDs = request.kind == .list
-    comparison.readsContent = request.readsContent
-    try await comparison.learnHabits()
-    let studies = try await comparison.count(days)
-    try await send(ComparePacsReply(expectedStudies: UInt64(studies.values.reduce(0, +))))
-    let parts: [ClosedRange<Int>?] = days.divided(by: studies, atMost: Comparison.studiesInPart)
-    for part in parts + (request.withoutUndated ? [] : [nil]) {
-      let listing =
-        if let part {
-          try await comparison.list(part, expected: studies, isThorough: true)
-        } else {
-          try await comparison.listUndated()
-        }
-      try await report([], listing.gaps)
-      try await comparison.compare(listing.studies) { try await report($0, []) }
-    }
   }
 }

@@ -96,11 +96,16 @@ struct StoredCheck {
       draft.formerNamings.contains { draft.importedErasure(of: name($0)).erasure > admission }
     }
     var answer = SeriesAnswer()
-    for (at, subject) in question.wholes(by: draft.naming).enumerated()
-    where ledger.removal(of: subject) != nil || draft.found.match(subject.bytes).erased
-      || draft.importedRemoval(of: { question.wholes(by: $0)[at] }) != nil
-      || wasErased({ question.wholes(by: $0)[at].bytes })
-    {
+    var isErased = false
+    for (at, subject) in question.wholes(by: draft.naming).enumerated() {
+      if draft.found.match(subject.bytes).erased || wasErased({ question.wholes(by: $0)[at].bytes })
+      {
+        isErased = true
+      } else if ledger.removal(of: subject) == nil,
+        draft.importedRemoval(of: { question.wholes(by: $0)[at] }) == nil
+      {
+        continue
+      }
       answer.removedLevels.append(subject.level)
     }
     for (uid, token) in zip(question.instances, tokens) {
@@ -116,7 +121,8 @@ struct StoredCheck {
       } else if copy != nil {
         state.erased = draft.found.match(token).erased
       } else {
-        state.erased = draft.found.match(token).erased || wasErased { $0.token(.instance, uid) }
+        state.erased =
+          isErased || draft.found.match(token).erased || wasErased { $0.token(.instance, uid) }
         let own = ledger.tombstones(of: token)
         let imported = draft.formerNamings.flatMap {
           draft.importedTombstones(of: $0.token(.instance, uid), hasOwn: !own.isEmpty)

@@ -33,9 +33,19 @@ struct StudyCheck {
   private func summaries() async throws -> [StoredStudy] {
     let ids = studies.map { draft.naming.studyID(uid: $0.studyUid) }
     try await draft.load(ids.map(\.bytes), .objects)
+    // An object loses its shadows or its key as a whole, so one file stands for it.
+    let samples = ids.map { id in
+      draft.found.objects(of: .study(id)).compactMap { draft.visibleFiles(of: $0).first }
+        .compactMap { FileID($0.file.fileID) }
+    }
+    for part in Array(samples.joined()).parts(of: RowLimits.targets) {
+      try await draft.findLost(among: part)
+    }
     var answers: [StoredStudy] = []
-    for (study, id) in zip(studies, ids) {
-      var answer = StoredStudy(files: UInt64(draft.found.counts(id.bytes).files), isIntact: true)
+    for (study, (id, files)) in zip(studies, zip(ids, samples)) {
+      var answer = StoredStudy(
+        files: UInt64(draft.found.counts(id.bytes).files),
+        isIntact: draft.lost.isDisjoint(with: files))
       for object in draft.found.objects(of: .study(id))
       where draft[object.row].facts.removed.count < object.record.fileCount {
         let common = object.common

@@ -29,7 +29,7 @@ final class Arrivals: Sendable {
     return try await body()
   }
 
-  func note(_ instanceUID: String, header: DataSet?, sizeBytes: UInt64) {
+  func note(_ instanceUID: String, header: DataSet?, sizeBytes: UInt64, from title: String) {
     let all = watches.withLock { $0 }
     if all.isEmpty { return }
     let series = header?.string(.seriesUID) ?? ""
@@ -37,6 +37,7 @@ final class Arrivals: Sendable {
     let own = all.filter { !$0.uids.isDisjoint(with: uids) }
     for watch in own { watch.arrived.withLock { $0[instanceUID] = series } }
     own.first?.remote.count(receivedBytes: sizeBytes)
+    own.first?.remote.senders.withLock { _ = $0.insert(title) }
   }
 
   /// Delays the response for a fetched object, which slows the PACS down to the allowed rate.

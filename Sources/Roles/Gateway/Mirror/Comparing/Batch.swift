@@ -186,7 +186,8 @@ struct Batch: Sendable {
       // Many archives correct only their database. One object shows whether this one sends more.
       let isNew = studies[at].sampled.insert(values).inserted
       let isRefused = work.instances.contains {
-        work.outdatedValues(of: $0) == values && remote.forwarder.isSpooled($0)
+        work.outdatedValues(of: $0) == values
+          && (work.arrived.contains($0) || remote.forwarder.isSpooled($0))
       }
       if !isRefused { corrections.formUnion(isNew ? uids.prefix(1) : uids[...]) }
     }
@@ -204,20 +205,25 @@ struct Batch: Sendable {
       ? [nil] : work.contents.stored.filter { $0.series.doubt != nil }.map(\.uid)
     var hasMoved = false
     for series in doubtful {
-      let mark = work.mark(ofMoving: series ?? study)
-      guard work.movedWhole.union(work.removed).isDisjoint(with: [series ?? study, study]),
-        !comparison.trustsMemory || !remote.memory.withLock({ $0.settled.contains(mark) })
+      let uid = series ?? study
+      let mark = work.mark(ofMoving: uid)
+      // A list that cannot show growth is moved again the next day.
+      let today = [mark, Int(Runtime.clock.wallMilliseconds() / 86_400_000)].hashValue
+      let wasMoved = remote.memory.withLock { !$0.settled.isDisjoint(with: [mark, today]) }
+      guard work.movedWhole.union(work.removed).isDisjoint(with: [uid, study]),
+        !comparison.trustsMemory || !wasMoved
       else { continue }
       let listed = series.map { work.contents.series[$0]?.instances.sorted() ?? [] }
+      let before = studies[at].contents.count
       let (arrived, succeeded) = try await fetcher.fetchAll(
         study: study, series: series, listed: listed ?? work.instances)
       studies[at].take(moved: arrived, of: series, succeeded: succeeded)
-      let contents = studies[at].contents
-      let isOpen = (series.map { contents.series[$0]?.doubt } ?? contents.doubt) != nil
-      if succeeded, isOpen {
-        remote.remember { $0.settled.insert(mark) }
-      } else if !isOpen, contents.count == work.contents.count {
+      let isSame = studies[at].contents.count == before
+      if studies[at].doubt(about: uid) == nil, isSame, work.doubt(about: uid)?.showsGrowth == true {
         remote.remember { $0.confirmed.insert(mark) }
+      } else if succeeded {
+        let isFruitless = isSame && studies[at].doubt(about: uid) != nil
+        remote.remember { $0.settled.insert(isFruitless ? mark : today) }
       }
       hasMoved = true
     }

@@ -11,8 +11,14 @@ struct Comparison: Sendable {
 
   /// The studies of some days, or those without a valid date.
   struct Listing {
-    var studies: [PACSStudy] = []
-    var gaps: [ListingGap] = []
+    /// The latest come first.
+    var studies: [PACSStudy]
+    var gaps: [ListingGap]
+
+    init(_ studies: some Sequence<PACSStudy>, _ gaps: Set<ListingGap>) {
+      self.studies = studies.sorted { ($1.day ?? 0, $0.uid) < ($0.day ?? 0, $1.uid) }
+      self.gaps = gaps.sorted { ($0.day ?? 0, $0.text) < ($1.day ?? 0, $1.text) }
+    }
   }
 
   let remote: RemotePACS
@@ -26,8 +32,8 @@ struct Comparison: Sendable {
   /// How long an object that has failed twice is not asked for.
   var patience = Duration.zero
   var habits = ListingHabits()
-  /// The number of batches that run at once. It becomes 1 if the PACS serves only one.
-  private var lanes = 4
+  /// The number of batches that run at once. It is 1 if the PACS serves only one.
+  private var lanes: Int { remote.serialUntil.withLock { $0 } > .now ? 1 : 4 }
 
   /// The most studies that are listed before they are compared, unless they are of one day.
   static let studiesInPart = 500
@@ -65,34 +71,32 @@ struct Comparison: Sendable {
   mutating func list(_ days: ClosedRange<Int>, expected: [Int: Int], isThorough: Bool) async throws
     -> Listing
   {
-    try await list {
-      $0.map(days.contains) == true
+    func isWanted(_ day: Int?) -> Bool { day.map(days.contains) == true }
+    var studies: [String: PACSStudy] = [:]
+    let gaps = try await listing {
+      if isWanted($0.day) { studies[$0.uid] = $0 }
     } with: {
       try await $0.list(days, expected: expected, isThorough: isThorough)
     }
+    return Listing(studies.values, gaps.filter { isWanted($0.day) })
   }
 
   /// Lists the studies without a valid date.
   ///
-  /// - Parameter known: their UIDs from an earlier search of the whole PACS, or nil to search it.
-  mutating func listUndated(known: [String]? = nil) async throws -> Listing {
-    try await list {
-      $0 == nil
+  /// - Parameters:
+  ///   - known: their UIDs from an earlier search of the whole PACS, or nil to search it.
+  ///   - keepsDated: gets each other study that is seen, also repeatedly, and says whether to list
+  ///     it too. Ranges of dates may have missed it.
+  mutating func listUndated(known: [String]?, keepsDated: @escaping (PACSStudy) -> Bool)
+    async throws -> Listing
+  {
+    var studies: [String: PACSStudy] = [:]
+    let gaps = try await listing {
+      if $0.day == nil || keepsDated($0) { studies[$0.uid] = $0 }
     } with: {
       if let known { try await $0.listUndated(known: known) } else { try await $0.sweep() }
     }
-  }
-
-  private mutating func list(
-    days isWanted: @escaping (Int?) -> Bool, with body: (StudyLister) async throws -> Void
-  ) async throws -> Listing {
-    var studies: [String: PACSStudy] = [:]
-    let gaps = try await listing({ if isWanted($0.day) { studies[$0.uid] = $0 } }, with: body)
-    return Listing(
-      studies: studies.values.sorted { ($1.day ?? 0, $0.uid) < ($0.day ?? 0, $1.uid) },
-      gaps: gaps.filter { isWanted($0.day) }.sorted {
-        ($0.day ?? 0, $0.text) < ($1.day ?? 0, $1.text)
-      })
+    return Listing(studies.values, gaps.filter { $0.day == nil })
   }
 
   private mutating func listing(
@@ -113,8 +117,8 @@ struct Comparison: Sendable {
   ///
   /// - Parameter trustsCount: says whether a study is complete if the archive has as many files as
   ///   the PACS states, with the listed values. Other studies are compared object by object.
-  mutating func compare(
-    _ studies: [PACSStudy], trustsCount: (PACSStudy) -> Bool = { _ in false }, _ report: Report
+  func compare(
+    _ studies: [PACSStudy], trustsCount: (PACSStudy) -> Bool, report: Report
   ) async throws {
     for part in studies.calls(sizeBytes: { $0.listed.encodedByteCount }) {
       let equal = try await withEqualCounts(part.filter(trustsCount))
@@ -193,7 +197,7 @@ struct Comparison: Sendable {
 
   /// Runs the batches at once. Those that fail run again alone, because a PACS may allow only one
   /// association or move.
-  private mutating func run(_ batches: [Batch], _ report: Report) async throws {
+  private func run(_ batches: [Batch], _ report: Report) async throws {
     var rest = batches[...]
     var failed: [(batch: Batch, hasThrown: Bool)] = []
     if lanes > 1, batches.count > 1 {
@@ -221,7 +225,9 @@ struct Comparison: Sendable {
     for (var batch, hasThrown) in failed + rest.map({ ($0, false) }) {
       let unsent = batch.unsentCount
       try await batch.run()
-      if hasThrown || batch.unsentCount < unsent { lanes = 1 }
+      if hasThrown || batch.unsentCount < unsent {
+        remote.serialUntil.withLock { $0 = .now + .hours(1) }
+      }
       try await report(batch.finish())
     }
   }

@@ -22,6 +22,8 @@ struct Fetcher {
   private var failures = 0
 
   private static let objectsInMove = 200
+  /// How long a PACS may say that a move is pending without sending an object.
+  private static let longestSilence = Duration.seconds(1800)
   /// The weight from which single objects are no longer asked for. The PACS's storage has failed.
   private static let maximumFailures = 60
 
@@ -87,7 +89,7 @@ struct Fetcher {
     let parents = instances.isEmpty ? series.map { [$0] } ?? studies : []
     let watch = Arrivals.Watch(Set(expecting + parents), from: remote)
     let error = try await remote.arrivals.watching(watch) {
-      let error = try await request(instances, studies, series)
+      let error = try await request(instances, studies, series, watch)
       if error == nil { try await awaitLateObjects(expecting, watch) }
       return error
     }
@@ -102,13 +104,20 @@ struct Fetcher {
   }
 
   /// Sends one C-MOVE. Returns its error, or throws if other moves would fail too.
-  private func request(_ instances: [String], _ studies: [String], _ series: String?) async throws
+  private func request(
+    _ instances: [String], _ studies: [String], _ series: String?, _ watch: Arrivals.Watch
+  ) async throws
     -> AssociationError?
   {
     let title = remote.context.settings.title
     do {
       try await link.request {
-        try await $0.move(instances, studies: studies, series: series, to: title)
+        var last = (count: 0, time: Instant.now)
+        try await $0.move(instances, studies: studies, series: series, to: title) {
+          let count = watch.arrived.withLock { $0.count }
+          if count > last.count { last = (count, .now) }
+          if Instant.now > last.time + Self.longestSilence { throw AssociationError.timeout }
+        }
       }
       return nil
     } catch let error as AssociationError {

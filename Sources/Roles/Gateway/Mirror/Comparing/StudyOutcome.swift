@@ -65,6 +65,9 @@ struct StudyOutcome: Sendable {
   /// The UIDs of all listed instances, if the comparison was asked for them.
   var instanceUIDs: [String] = []
   var hasWrongCounts = false
+  /// What the study adds to the numbers of listed studies, and of those that are wholly readable.
+  var studies = 1
+  var readableStudies = 0
 
   init(_ study: PACSStudy) {
     uid = study.uid
@@ -73,6 +76,29 @@ struct StudyOutcome: Sendable {
 
   /// The differences that keep the study from being complete.
   var faults: [Difference] { differences.filter { !$0.cause.isAccepted } }
+
+  /// The counts without the lists, which a long comparison keeps for each study.
+  struct Counts: Sendable {
+    fileprivate let numbers: [Int]
+    fileprivate let hasFaults: Bool
+  }
+
+  private static var numbers: [WritableKeyPath<StudyOutcome, Int>] {
+    [\.studies, \.series, \.objects, \.ownAnswers, \.readableStudies, \.readableSeries, \.readable]
+  }
+
+  var counts: Counts {
+    Counts(numbers: Self.numbers.map { self[keyPath: $0] }, hasFaults: !faults.isEmpty)
+  }
+
+  /// Returns what this second result for a study adds to the first one.
+  func change(since earlier: Counts) -> StudyOutcome {
+    var change = self
+    for (number, value) in zip(Self.numbers, earlier.numbers) { change[keyPath: number] -= value }
+    change.differences = earlier.hasFaults ? [] : faults
+    if earlier.hasFaults { change.missing = fetched }
+    return change
+  }
 
   func count(of cause: Difference.Cause) -> Int {
     differences.reduce(0) { $1.cause == cause ? $0 + $1.count : $0 }
@@ -84,7 +110,7 @@ struct StudyOutcome: Sendable {
     for text in faults.map(\.text) where !problems.contains(text) { problems.append(text) }
     return ComparedStudy(
       studyUid: uid, date: day.map { CalendarDay(number: $0).text } ?? "",
-      instances: UInt64(objects), missing: UInt64(missing), fetched: UInt64(fetched),
+      instances: UInt64(clamping: objects), missing: UInt64(missing), fetched: UInt64(fetched),
       erased: UInt64(count(of: .erased)), removed: UInt64(count(of: .removed)),
       problem: problems.prefix(3).joined(separator: "; "),
       isCut: faults.contains { $0.cause == .notListed })

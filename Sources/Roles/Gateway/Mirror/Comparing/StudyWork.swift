@@ -44,6 +44,11 @@ struct StudyWork: Sendable {
     [uid.hashValue, contents.count, study.statedInstances ?? 0].hashValue
   }
 
+  /// Returns the doubt about the list of the study or of one of its series.
+  func doubt(about uid: String) -> StudyContents.Doubt? {
+    uid == study.uid ? contents.doubt : contents.series[uid]?.doubt
+  }
+
   // MARK: Learning
 
   /// Takes a new listing. Keeps what a move has shown about a doubtful list.
@@ -53,7 +58,10 @@ struct StudyWork: Sendable {
   mutating func take(_ new: StudyContents, isConfirmed: (Int) -> Bool) {
     if states.isEmpty { hasWrongCounts = study.statedInstances.map { $0 != new.count } ?? false }
     let old = exchange(&contents, with: new)
-    var cleared = Set((new.series.keys + [study.uid]).filter { isConfirmed(mark(ofMoving: $0)) })
+    var cleared = Set(
+      (new.series.keys + [study.uid]).filter {
+        doubt(about: $0)?.showsGrowth == true && isConfirmed(mark(ofMoving: $0))
+      })
     for (uid, series) in old.series where !movedWhole.isDisjoint(with: [uid, study.uid]) {
       contents.series[uid, default: series].instances.formUnion(series.instances)
       if series.doubt == nil { cleared.insert(uid) }
@@ -97,7 +105,7 @@ struct StudyWork: Sendable {
       let values = ListedValues(rawValue: state.differences)
       guard !settled.contains(values) else { continue }
       let mark = Self.mark(values, of: study)
-      if arrived.contains(uid), !remote.forwarder.isSpooled(uid) {
+      if arrived.contains(uid), !remote.isUnkept(uid) {
         settled.insert(values)
         remote.remember { $0.settled.insert(mark) }
       } else if trustsMemory, remote.memory.withLock({ $0.settled.contains(mark) }) {
@@ -187,6 +195,11 @@ struct StudyWork: Sendable {
       outcome.differences.append(Difference(cause: .erasureInDoubt, detail: failure.message))
     }
     outcome.ownAnswers = contents.count - outcome.objects
+    // A study that has only the gateway's answers is none of the PACS's.
+    if outcome.objects == 0, outcome.ownAnswers > 0 { outcome.studies = 0 }
+    if outcome.readableSeries == outcome.series, outcome.series > 0, contents.doubt == nil {
+      outcome.readableStudies = 1
+    }
     outcome.hasWrongCounts = hasWrongCounts
     if withUIDs { outcome.instanceUIDs = instances }
     return outcome

@@ -85,9 +85,10 @@ extension Association {
   private static let moveTimeout = Duration.seconds(600)
 
   /// Sends a C-MOVE for the instances; for the series if there are none; or for the studies if
-  /// `series` is nil too.
+  /// `series` is nil too. Calls `pending` for each response before the last one.
   func move(
-    _ instances: [String], studies: [String], series: String?, to title: String, id: Int = 1
+    _ instances: [String], studies: [String], series: String?, to title: String, id: Int = 1,
+    pending: () throws -> Void = {}
   ) async throws {
     var keys = DataSet([
       .level: series == nil ? "STUDY" : instances.isEmpty ? "SERIES" : "IMAGE",
@@ -96,7 +97,7 @@ extension Association {
     if let series { keys.set(.seriesUID, series) }
     if !instances.isEmpty { keys.set(.instanceUID, instances.joined(separator: "\\")) }
     let request = Command(.move, Syntax(SOPClass.move), id: id, [.moveDestination: title])
-    try await call(request, keys, within: Self.moveTimeout)
+    try await call(request, keys, within: Self.moveTimeout) { _ in try pending() }
   }
 }
 

@@ -41,6 +41,9 @@ struct PACSStudy: Sendable {
   /// A number that changes with the listed values. It is valid only within this process.
   var fingerprint: Int { listed.encoded().hashValue }
 
+  /// The same, but it also changes with the stated counts.
+  var stamp: Int { [fingerprint, statedSeries ?? 0, statedInstances ?? 0].hashValue }
+
   static func day(of date: String) -> Int? {
     date.utf8.count == 8 ? CalendarDay(date)?.number : nil
   }

@@ -8,6 +8,8 @@ struct StudyContents: Sendable {
     let text: String
     /// The number of entries that the whole list has at least.
     let least: Int
+    /// Whether the list would grow with the PACS. Only then a move confirms it for later.
+    var showsGrowth = false
   }
 
   struct Series: Sendable {
@@ -34,6 +36,8 @@ struct StudyContents: Sendable {
 
 /// Lists the series and instances of studies.
 struct ContentsLister {
+  private typealias Doubt = StudyContents.Doubt
+
   private struct Level {
     let name: String
     let uid: DicomTag
@@ -64,12 +68,9 @@ struct ContentsLister {
       return all.count == entries.count && (all.max() ?? 0) - (all.min() ?? 0) + 1 == all.count
     }
 
-    /// Whether a list may be cut although some missing numbers have found nothing.
-    func mayBeCut(limit: Int?) -> Bool {
-      if isConsecutive { return false }
-      // Archives choose round numbers as their limits.
-      let isRound = count % 10 == 0 || count % 25 == 0 || count.nonzeroBitCount == 1
-      return count == limit || count >= 5 && numbers.count < count || count >= 10 && isRound
+    /// Whether archives choose such a length as their limit.
+    var isRound: Bool {
+      count >= 10 && (count % 10 == 0 || count % 25 == 0 || count.nonzeroBitCount == 1)
     }
   }
 
@@ -94,7 +95,8 @@ struct ContentsLister {
     -> StudyContents
   {
     let keys = DataSet([
-      .level: "SERIES", .studyUID: study.uid, .seriesDescription: "", .relatedInstances: "",
+      .level: "SERIES", .studyUID: study.uid, .seriesDescription: "", .modality: "",
+      .relatedInstances: "",
     ])
     var contents = StudyContents()
     let all = try await list(.series, keys, stated: study.statedSeries)
@@ -129,25 +131,36 @@ struct ContentsLister {
     let first = answer.count
     longest[level.name] = max(longest[level.name] ?? 0, first)
     var least = max(stated ?? 1, answer.failure == nil ? first : first + 1)
-    func result(_ text: String?) -> ([String: Entry], StudyContents.Doubt?) {
-      (answer.entries, text.map { StudyContents.Doubt(text: $0, least: least) })
+    func result(_ text: String?, showsGrowth: Bool = false) -> ([String: Entry], Doubt?) {
+      (answer.entries, text.map { Doubt(text: $0, least: least, showsGrowth: showsGrowth) })
     }
     if answer.hasUnusable {
       least = max(least, first)
       return result("the PACS lists \(level.name) without a usable UID")
     }
+    let isAtLimit = first == habits.limit
     if least <= first {
       let isLongest = first >= 2 && first == longest[level.name] && stated != first
-      guard !habits.announcesCuts, isLongest || first == habits.limit else { return result(nil) }
-      guard try await hasMore(than: answer, level, keys) else {
-        let isOpen = stated != first && answer.mayBeCut(limit: habits.limit)
-        return result(isOpen ? "the PACS may have cut its list of \(first) \(level.name)" : nil)
+      guard isLongest || isAtLimit else { return result(nil) }
+      if try await hasMore(than: answer, level, keys) {
+        least = first + 1
+      } else {
+        let isNumbered = answer.numbers.count == first
+        let isOpen =
+          isAtLimit || (isNumbered ? !answer.isConsecutive && answer.isRound : first >= 5)
+        guard stated != first, isOpen else { return result(nil) }
+        return result(
+          "the PACS may have cut its list of \(first) \(level.name)",
+          showsGrowth: answer.isConsecutive || !isAtLimit && !answer.isRound)
       }
-      least = first + 1
     }
     let isUsable = try await completeByNumbers(&answer, level, keys, stated: stated, least: least)
     let count = answer.entries.count
-    if count >= least, count == stated || isUsable && answer.isConsecutive { return result(nil) }
+    if count >= least, count == stated {
+      // The stated number may be too low.
+      guard try await hasMore(than: answer, level, keys) else { return result(nil) }
+      least = count + 1
+    }
     if let stated, count < stated {
       return result("the PACS states \(stated) \(level.name), but lists \(count)")
     }
@@ -155,15 +168,17 @@ struct ContentsLister {
     return result(
       count == 0
         ? "the PACS lists no \(level.name)\(status)"
-        : "the PACS has cut its list of \(level.name)\(status)")
+        : "the PACS has cut its list of \(level.name)\(status)",
+      showsGrowth: isUsable && count > first && count != stated)
   }
 
-  /// Asks for numbers that a list lacks, and returns whether one of them finds a further entry.
+  /// Asks for numbers that a list lacks, and for some that two entries may share. Returns whether
+  /// one of them finds a further entry.
   private func hasMore(than answer: Answer, _ level: Level, _ keys: DataSet) async throws -> Bool {
     let numbers = answer.numbers
     guard let lowest = numbers.min(), let highest = numbers.max() else { return false }
     let holes = ((lowest - 1)...highest).lazy.filter { $0 >= 0 && !numbers.contains($0) }.prefix(8)
-    for number in [highest + 1] + Array(holes) {
+    for number in [highest + 1, lowest, highest] + Array(holes) {
       let found = try await ask(level, keys, number: number)
       if found.entries.keys.contains(where: { answer.entries[$0] == nil }) { return true }
     }
@@ -221,7 +236,8 @@ struct ContentsLister {
       }
       answer.entries[uid] = Entry(
         number: match.integer(level.number), stated: match.statedCount(.relatedInstances),
-        isAnswer: match.string(.seriesDescription) == DataSet.answerDescription)
+        isAnswer: match.string(.seriesDescription) == DataSet.answerDescription
+          && match.string(.modality) == "OT" && match.integer(.seriesNumber) == 9900)
     }
     do {
       let status = try await link.find(query, match: take)

@@ -10,11 +10,10 @@ struct ListingHabits: Sendable {
   var longest = 0
   /// Whether the PACS has cut a list at that length.
   var isLongestALimit = false
-  /// Whether it has ended a cut list with a status, after some matches.
-  var announcesCuts = false
-  var matchesRanges = true
-  /// Whether a range of dates without a beginning has found a study without a date.
-  var listsUndatedByRange = false
+  /// Whether it ends a cut list with the status "cancelled", as Orthanc does.
+  var cancelsCutLists = false
+  /// The most days for which a range is known to find its studies.
+  var widestRange = Int.max
   /// Whether it has listed a study without a Patient ID.
   var hasNamelessStudies = false
 
@@ -76,7 +75,7 @@ final class StudyLister {
 
   private static let firstAllowance = 20_000
   private static let sampleSize = 2000
-  private static let maximumMatches = 20_000_000
+  static let maximumMatches = 20_000_000
   /// The length from which a list that cannot be divided counts as cut without further evidence.
   private static let shortestLimit = 5
 
@@ -92,18 +91,16 @@ final class StudyLister {
 
   /// Asks for all studies once, to learn how long a list can be.
   static func habits(of link: PACSLink) async throws -> ListingHabits {
-    struct Enough: Error {}
     let lister = StudyLister(link, ListingHabits()) { _ in }
-    var answer = Answer()
-    do {
-      try await lister.ask(PACSStudy.keys, into: &answer) { if $0 >= 10_000 { throw Enough() } }
-    } catch is Enough {
-      lister.habits.longest = answer.count
-    }
+    let answer = try await lister.ask(PACSStudy.keys, atMost: 10_000)
     if let witness = answer.sample.first(where: { $0.day != nil }), let day = witness.day {
-      let around = try await lister.ask(dated: (day - 1)...(day + 1), PACSStudy.keys)
-      lister.habits.matchesRanges =
-        lister.mayBeCut(around) || around.marks.contains(witness.uid.hashValue)
+      // A PACS may answer a range that it finds too wide, or any range, with no match.
+      for reach in [PACSStudy.allDays.count, 1830, 183, 15, 3, 1, 0] {
+        let days = ((day - reach)...(day + reach)).clamped(to: PACSStudy.allDays)
+        lister.habits.widestRange = days.count
+        let around = try await lister.ask(dated: days, PACSStudy.keys, atMost: 10_000)
+        if lister.mayBeCut(around) || around.marks.contains(witness.uid.hashValue) { break }
+      }
     }
     return lister.habits
   }
@@ -157,7 +154,6 @@ final class StudyLister {
       let answer = try await ask(narrow)
       // A PACS may refuse an open range.
       if answer.count == 0 { continue }
-      if answer.sample.contains(where: \.listed.date.isEmpty) { habits.listsUndatedByRange = true }
       found.add(try await resolve(answer, narrow, by: Divider.texts))
     }
     return found
@@ -165,16 +161,22 @@ final class StudyLister {
 
   // MARK: One question
 
-  func ask(_ keys: DataSet) async throws -> Answer {
+  /// Asks one question, and stops reading after `count` matches. That counts as a cut.
+  func ask(_ keys: DataSet, atMost count: Int = StudyLister.maximumMatches) async throws -> Answer {
+    struct Enough: Error {}
     var answer = Answer()
-    try await ask(keys, into: &answer) {
-      if $0 > Self.maximumMatches { throw AssociationError.violation("an endless list of studies") }
+    do { try await ask(keys, into: &answer) { if $0 >= count { throw Enough() } } } catch is Enough
+    {
+      habits.longest = max(habits.longest, answer.count)
+      answer.failure = .cancelled
     }
     return answer
   }
 
-  private func ask(dated days: ClosedRange<Int>, _ keys: DataSet) async throws -> Answer {
-    try await ask(keys.with(.studyDate, days.dateRange))
+  private func ask(
+    dated days: ClosedRange<Int>, _ keys: DataSet, atMost count: Int = StudyLister.maximumMatches
+  ) async throws -> Answer {
+    try await ask(keys.with(.studyDate, days.dateRange), atMost: count)
   }
 
   private func ask(_ keys: DataSet, into answer: inout Answer, counted: (Int) throws -> Void)
@@ -202,8 +204,9 @@ final class StudyLister {
     }
     guard let failure else { return }
     if answer.count == 0 { return try await checkRefusal(failure) }
-    habits.announcesCuts = true
-    if answer.count == habits.longest { habits.isLongestALimit = true }
+    guard answer.count == habits.longest else { return }
+    habits.isLongestALimit = true
+    habits.cancelsCutLists = failure == .cancelled
   }
 
   /// Throws if the PACS also refuses a question without a match. Its reason is then not the length.
@@ -240,8 +243,8 @@ final class StudyLister {
         habits.isLongestALimit = true
       }
       isCut = isCut || known.count > answer.count
-      // A question is divided by date only in search of studies without one.
-      let mayHide = divider == .date && isCut && !habits.listsUndatedByRange
+      // A question is divided by date only in search of studies without one, which no range finds.
+      let mayHide = divider == .date && isCut
       guard part.isWhole, !part.marks.isEmpty, !mayHide else { continue }
       confirmed.formUnion(part.marks)
       divisions += 1
@@ -275,7 +278,7 @@ final class StudyLister {
     var witnesses: [Int: Int] = [:]
     var waiting = ranges
     while let days = waiting.popLast() {
-      guard habits.matchesRanges || days.count == 1 else {
+      guard days.count <= habits.widestRange else {
         waiting += days.divided(at: [])
         continue
       }

@@ -1,4 +1,5 @@
 import Dicom
+import DicomNetwork
 
 /// A key of the study level that every PACS must match with wild cards (PS3.4, C.6.2.1.2).
 enum TextKey: CaseIterable {
@@ -96,13 +97,14 @@ struct TextDivision {
 
   private func resolve(_ answer: Answer, _ exact: DataSet) async throws -> Found {
     try await mayBeCut(answer)
-      ? lister.resolve(answer, exact, by: rest) : Found(marks: answer.marks)
+      ? lister.resolve(answer, exact, by: rest, twice: true) : Found(marks: answer.marks)
   }
 
   /// Orthanc applies its limit to candidates that ignore case, "_" and "%". So it can give up on a
   /// pattern that nothing matches.
   private func mayBeCut(_ answer: Answer) -> Bool {
-    lister.mayBeCut(answer) && (answer.count > 0 || !lister.habits.announcesCuts)
+    let isLoose = answer.count == 0 && answer.failure == .cancelled
+    return lister.mayBeCut(answer) && !(isLoose && lister.habits.cancelsCutLists)
   }
 
   /// Tries with a known value how the PACS matches this key. Returns nil if it ignores the key.

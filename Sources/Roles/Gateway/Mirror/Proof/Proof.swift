@@ -58,6 +58,8 @@ struct Proof: Sendable {
   private(set) var gaps: [ListingGap] = []
   /// Why the comparison has ended early, or nil if it has not.
   var interruption: String?
+  /// The length at which the PACS has cut its lists of studies, or nil if it has not.
+  var listLimit: Int?
   private(set) var objectsByCause: [Difference.Cause: Int] = [:]
   private(set) var ownAnswers = 0
   private var faults: [Entry] = []
@@ -85,15 +87,13 @@ struct Proof: Sendable {
     gaps += new
     for gap in new { rows[gap.day, default: Row()].isComplete = false }
     for outcome in outcomes {
-      let isWhole = outcome.faults.allSatisfy { $0.cause != .notListed }
-      let isHere = isWhole && outcome.objects > 0 && outcome.readable == outcome.objects
-      // A study that has only the gateway's answers is none of the PACS's.
-      let isOwn = outcome.objects == 0 && outcome.ownAnswers > 0
       rows[outcome.day, default: Row()].add(
         Row(
-          listed: Counts(studies: isOwn ? 0 : 1, series: outcome.series, objects: outcome.objects),
+          listed: Counts(
+            studies: outcome.studies, series: outcome.series, objects: outcome.objects),
           readable: Counts(
-            studies: isHere ? 1 : 0, series: outcome.readableSeries, objects: outcome.readable),
+            studies: outcome.readableStudies, series: outcome.readableSeries,
+            objects: outcome.readable),
           isComplete: outcome.faults.isEmpty))
       ownAnswers += outcome.ownAnswers
       for difference in outcome.differences { add(difference, of: outcome) }
@@ -198,7 +198,8 @@ struct Proof: Sendable {
       "began_at": .string(timeText(beganAt)), "listed": total.listed.json,
       "readable": total.readable.json, "own_answers": JSONValue(ownAnswers),
       "objects_by_cause": .object(causes), "interruption": .string(interruption ?? ""),
-      "gaps": .array(open), "differences": .array(entries.map(\.json)),
+      "list_limit": JSONValue(listLimit ?? 0), "gaps": .array(open),
+      "differences": .array(entries.map(\.json)),
       "omitted_differences": JSONValue(omitted), "days": .array(days),
     ]
   }

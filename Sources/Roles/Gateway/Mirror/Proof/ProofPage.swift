@@ -80,9 +80,14 @@ struct ProofPage {
     let ends = [proof.request.since, proof.request.until].map { Proof.date(PACSStudy.day(of: $0)) }
     let dates = zip(["from", "until"], ends).filter { !$1.isEmpty }.map { "\($0) \($1)" }
     let undated = proof.request.withoutUndated ? "left out" : "included"
+    let search =
+      proof.listLimit.flatMap { proof.request.withoutUndated ? nil : $0 }.map {
+        "; the PACS lists \($0) studies at once, so they were sought by Patient ID, name or"
+          + " accession number"
+      } ?? ""
     let rows = [
       ["Period", dates.isEmpty ? "all dates" : dates.joined(separator: " ")],
-      ["Studies without a date", undated],
+      ["Studies without a date", undated + search],
       ["PACS", "\(proof.pacs.title) at \(proof.pacs.address)"],
       ["Archive", "cluster \(proof.gateway.cluster), site \(proof.gateway.site)"],
       ["Compared", "\(timeText(proof.beganAt)) to \(timeText(finishedAt))"],
@@ -105,6 +110,9 @@ struct ProofPage {
     for cause in Difference.Cause.allCases {
       guard let count = proof.objectsByCause[cause], count > 0 else { continue }
       rows.append([Self.name(of: cause), "", "", Self.grouped(count)])
+    }
+    if proof.ownAnswers > 0 {
+      rows.append(["Further objects “Similar cases”", "", "", Self.grouped(proof.ownAnswers)])
     }
     return "<h2>Counts</h2>" + table(["", "Studies", "Series", "Objects"], rows, class: "numbers")
   }

@@ -1,0 +1,112 @@
+import Base
+import Dicom
+import Messages
+import RPC
+import SiteClient
+
+/// Compares a period object by object, as a person has asked.
+struct PeriodComparison: Sendable {
+  typealias Send = @Sendable (ComparePacsReply) async throws -> Void
+
+  private let request: ComparePacsRequest
+  private let remote: RemotePACS
+  private let days: ClosedRange<Int>
+  /// The beginning of the proof, or nil if none is wanted.
+  private let proof: Proof?
+
+  init(_ request: ComparePacsRequest, _ remote: RemotePACS, proof: Proof?) throws {
+    let all = PACSStudy.allDays
+    guard let first = request.since.isEmpty ? all.lowerBound : PACSStudy.day(of: request.since),
+      let last = request.until.isEmpty ? all.upperBound : PACSStudy.day(of: request.until),
+      first <= last
+    else {
+      throw RPCError(.invalidArgument, "the dates must be YYYYMMDD from 1850 to 2199, in order")
+    }
+    self.request = request
+    self.remote = remote
+    self.proof = proof
+    days = first...last
+  }
+
+  func run(_ send: Send) async throws {
+    var proof = proof
+    do {
+      let limit = try await compare(send) { outcomes, gaps in
+        proof?.add(outcomes, gaps)
+        let lists = gaps.map {
+          ComparedStudy(
+            date: $0.day.map { CalendarDay(number: $0).text } ?? "", problem: $0.text, isCut: true)
+        }
+        for some in (lists + outcomes.map(\.message)).calls(sizeBytes: { $0.encodedByteCount }) {
+          try await send(ComparePacsReply(studies: some))
+        }
+        for some in outcomes.flatMap(\.instanceUIDs).calls() {
+          try await send(ComparePacsReply(instanceUids: some))
+        }
+      }
+      proof?.listLimit = limit
+    } catch {
+      let cause = remote.describe(error)
+      guard proof != nil, !Task.isCancelled else { throw cause }
+      proof?.interruption = (cause as? RPCError)?.message ?? "\(cause)"
+    }
+    guard let proof else { return }
+    for reply in try await compute({ try proof.signed() }) { try await send(reply) }
+    await remote.context.record("signed proof", proof.summary)
+  }
+
+  /// Returns the length at which the PACS cuts its lists, if it has.
+  private func compare(
+    _ send: Send, _ report: ([StudyOutcome], [ListingGap]) async throws -> Void
+  ) async throws -> Int? {
+    var comparison = Comparison(remote)
+    comparison.fetches = request.kind == .fetch
+    comparison.trustsMemory = request.kind != .fetch
+    comparison.returnsUIDs = request.kind == .list
+    comparison.readsContent = request.readsContent
+    try await comparison.learnHabits()
+    let studies = try await comparison.count(days)
+    try await send(ComparePacsReply(expectedStudies: UInt64(studies.values.reduce(0, +))))
+    let parts = days.divided(by: studies, atMost: Comparison.studiesInPart)
+    // The keys are the hashes of the studies' UIDs.
+    var stamps: [Int: Int] = [:]
+    var results: [Int: StudyOutcome.Counts] = [:]
+    var gaps: Set<ListingGap> = []
+    func compare(_ listing: Comparison.Listing, with comparison: Comparison) async throws {
+      try await report([], listing.gaps.filter { gaps.insert($0).inserted })
+      let new = listing.studies.filter {
+        stamps.updateValue($0.stamp, forKey: $0.uid.hashValue) != $0.stamp
+      }
+      try await comparison.compare(new) { _ in
+        false
+      } report: { outcomes in
+        let changes = outcomes.map {
+          results.updateValue($0.counts, forKey: $0.uid.hashValue).map($0.change) ?? $0
+        }
+        try await report(changes, [])
+      }
+    }
+    for part in parts {
+      let listing = try await comparison.list(part, expected: studies, isThorough: true)
+      try await compare(listing, with: comparison)
+    }
+    var undated: [String] = []
+    if !request.withoutUndated {
+      let listing = try await comparison.listUndated(known: nil) { [days, stamps] in
+        $0.day.map(days.contains) == true && stamps[$0.uid.hashValue] == nil
+      }
+      undated = listing.studies.filter { $0.day == nil }.map(\.uid)
+      try await compare(listing, with: comparison)
+    }
+    // The first parts may have been compared days ago.
+    for part in parts {
+      let listing = try await comparison.list(part, expected: studies, isThorough: false)
+      try await compare(listing, with: comparison)
+    }
+    if !undated.isEmpty {
+      let listing = try await comparison.listUndated(known: undated) { _ in false }
+      try await compare(listing, with: comparison)
+    }
+    return comparison.habits.limit
+  }
+}
