@@ -11,7 +11,7 @@ extension LaterDecisions {
   /// correction. It stays with its former patient, but its row gets the objector's consent.
   func rows(for state: StateBuilder, keys: KeyRing, _ findings: Findings) throws -> [Fact] {
     var facts = objections
-    try reportHolds(missingIn: state, findings)
+    facts += try extendedHolds(for: state, keys: keys, findings)
     let objected = Set(facts.compactMap(\.key).map { $0.id + $0.scope.utf8 })
     let command = PlainRow.Command(.withhold, by: "restore")
     for study in studies {
@@ -39,18 +39,5 @@ extension LaterDecisions {
       }
     }
     return facts
-  }
-
-  private func reportHolds(missingIn state: StateBuilder, _ findings: Findings) throws {
-    for fact in objections {
-      guard let site = fact.key?.scope, case .row(let stated) = fact.value, let row = stated.row,
-        row.facts?.effect == .hold,
-        try state.rowTable(of: site).present(row.name)?.facts?.deleted ?? true
-      else { continue }
-      let name =
-        row.facts?.tokens.isEmpty == true
-        ? "a later rule of retention" : "the later legal hold \(row.id.shortID)"
-      findings.remark("\(name) at the site \(site) stays in force")
-    }
   }
 }

@@ -102,6 +102,17 @@ extension OwnerFixture {
     try await fixture.hold(.id(old.studyID))
     #expect(try await fixture.network.carryOut(.init(subjectIDs: [new.studyID])).isRefused)
     #expect(try await fixture.listed(removed: true).map(\.fileID) == [old.fileID])
+    try await fixture.retention(.setRule(RetentionRule(name: "short", years: 1)))
+    #expect(try await fixture.retention(.due(.init(all: true))).studies.map(\.state) == [.held])
+    #expect(try await fixture.retention(.due(.init())).studies.isEmpty)
+  }
+
+  @Test func aHoldFollowsTheFormerCopyThatReturns() async throws {
+    let old = try await fixture.store(slice(1))
+    let new = try await fixture.store(slice(1, [.studyUID: "1.2.7", .seriesUID: "1.2.8"]))
+    try await fixture.hold(.id(new.studyID))
+    try await fixture.remove(old.fileID, restores: true)
+    #expect(await refusalOf { try await fixture.remove(old.studyID) }?.reason == .underHold)
   }
 
   @Test func anOrderFromBeforeTheHoldErasesNothing() async throws {

@@ -52,7 +52,7 @@ import Testing
     #expect(isInDoubt(end(part(date), under: [Self.ct])))
   }
 
-  @Test(arguments: ["", "1960", "19000101", "20110101"])
+  @Test(arguments: ["", "1960", "19000101", "19111111", "19700101", "20110101"])
   func aRuleWithAnAgeNeedsAPlausibleBirthDate(born: String) {
     #expect(isInDoubt(end(part(born: born))))
   }

@@ -209,4 +209,14 @@ import Testing
     try rules.admit(.imageOwner, "main2/mo-2")
     #expect(rules.refusal { try $0.order(order, Decision(), at: $1) }?.reason == .noSuchMember)
   }
+
+  @Test func dueListsTakeABoundedPartOfTheStore() throws {
+    let study = [UInt8](repeating: 0xDD, count: 16)
+    let list = ErasureOrder(site: "main", subjectIDs: [study], dueDigest: study)
+    for _ in 0..<100 { try rules.change { try $0.order(list, Decision(), at: $1) } }
+    #expect(rules.refusal { try $0.order(list, Decision(), at: $1) }?.code == .resourceExhausted)
+    for at in 0..<100 { rules.contents.state.erasures[at].stage = .finished }
+    try rules.change { try $0.order(list, Decision(), at: $1) }
+    #expect(rules.contents.state.erasures.count == 21)
+  }
 }

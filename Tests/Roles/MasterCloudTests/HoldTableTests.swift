@@ -25,7 +25,9 @@ import Testing
 
   private func expiring() async throws -> [[UInt8]] {
     try await sample.state.read {
-      try $0.fileTable.removedFiles(until: RunningTime(milliseconds: 1 << 50), limit: 1)
+      let time = RunningTime(milliseconds: 1 << 50)
+      let first = try $0.fileTable.removedFiles(until: time, after: nil, limit: 1)
+      return try first.ids + $0.fileTable.removedFiles(until: time, after: first.last, limit: 9).ids
     }.map(\.bytes)
   }
 
@@ -50,6 +52,22 @@ import Testing
     replacement.commit.rows.append(object.removal)
     try await sample.store(replacement)
     #expect(try await expiring().isEmpty)
+  }
+
+  @Test func aSeriesLeavesAHeldStudyOnlyWithItsHold() async throws {
+    try await sample.commit(hold)
+    let series = try #require(object.commit.rows.first { $0.kind == .series })
+    let moved = series.next { $0.parent = other.study }
+    #expect(try await sample.refusal(of: moved) == .rowChanged)
+    try await sample.commit(moved, hold.next { $0.tokens.append(Holds.token(for: object.series)) })
+    #expect(try await sample.refusal(of: object.removal) == .underHold)
+  }
+
+  @Test func aHoldVoidsTheErasureOfItsSite() async throws {
+    try await sample.commit(hold)
+    let order = ErasureOrder(number: 1, site: "main", wholeSite: true)
+    try await sample.apply(.eraseFiles(EraseFiles(order: order))).check()
+    #expect(try await sample.records().count == 2)
   }
 
   @Test func anErasureThatWasCarriedOutIsRepeatedInSpiteOfARestoredHold() async throws {
@@ -88,7 +106,8 @@ import Testing
 
   private func days(_ slaves: [SlaveHealth], rate: Double) -> [Int?] {
     var status = ClusterStatusReply(fileBytes: 2_000_000, slaves: slaves)
-    Forecast.spread(rate, over: &status, at: Timestamp(milliseconds: 1))
+    let latest = Dictionary(slaves.map { ($0.node, Int($0.storedBytes)) }) { $1 }
+    Forecast.spread(rate, like: latest, over: &status, at: Timestamp(milliseconds: 1))
     return status.slaves.map {
       $0.fullAtMilliseconds == 0 ? nil : Int((Double($0.fullAtMilliseconds) / 86.4e6).rounded())
     }

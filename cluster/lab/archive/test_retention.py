@@ -94,6 +94,7 @@ def test_officers_erase_just_the_list_that_they_saw(lab):
     assert [line["keep_until"] for line in shown] == ["2015-06-07"]
     assert sites.lines("erasure", *erase)[0]["erased"] == 1
     assert f"retention has ended; list {listed['list']}" in receipt.read_text()
+    assert sites.lines("erasure", *erase[:4], "--wait")[0]["erased"] == 1
     assert sites.get(old_id) is None
     assert all(sites.get(id) for id in [*other_ids, late_id])
 
@@ -163,14 +164,16 @@ def test_a_clock_that_jumps_makes_nothing_due(lab, set_date):
 def test_a_restore_keeps_holds_and_rules(lab, returns):
     sites = Sites(lab, "--no-web")
     cluster = sites.cluster
-    files = sites.upload([study("20050607"), study("20050607"), study("20050607")])
+    scans = [study("20050607") for _ in range(4)]
+    files = sites.upload(scans)
     early = hold(sites, files[0])
     cluster.command("admin", "retention", "--set", "all", "--years", 10)
     # The slaves date blocks by the second.
     time.sleep(1.5)
     before = ["--before", int(1000 * time.time())] if returns else []
     time.sleep(1.5)
-    late = hold(sites, files[1])
+    cluster.command("patient", "move", scans[3].StudyInstanceUID, "--to", scans[1].PatientID)
+    late = hold(sites, "--patient", scans[1].PatientID)
     cluster.command("admin", "hold", "--release", early)
     cluster.command("admin", "retention", "--set", "all", "--years", 100)
     cluster.dev("down")
@@ -188,8 +191,8 @@ def test_a_restore_keeps_holds_and_rules(lab, returns):
     assert holds(sites) == ({early, late} if returns else {late})
     years = [line["years"] for line in sites.lines("rule", "admin", "retention")]
     assert years == ([10, 100] if returns else [100])
-    assert due(sites)["kept"] == 3
-    assert [sites.run("rm", file)[0] for file in files] == [65 if returns else 0, 65, 0]
+    assert due(sites)["kept"] == 4
+    assert [sites.run("rm", file)[0] for file in files] == [65 if returns else 0, 65, 0, 65]
 
 
 def test_status_and_health_forecast_the_growth(lab):

@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import Cases
 import ClusterClient
+import Enrollment
 import Messages
 import RPC
 import SiteClient
@@ -141,17 +142,41 @@ struct RetentionCommand: ClusterCommand {
     return .success
   }
 
+  /// Returns the number of the erasure that an interrupted command has ordered for the list.
+  private func erasure(of code: IDPrefix, _ calls: TrustCalls) async throws -> UInt64? {
+    let erasures = try await calls.list(
+      TrustMethods.listErasures, ListErasuresRequest(), during: "listing the erasures")
+    let found = erasures.last {
+      !$0.isVoid && $0.order.map { $0.dueDigest.count == 16 && code.matches($0.dueDigest) } == true
+    }
+    guard let found, let order = found.order else { return nil }
+    if found.stage == .hiding { return order.number }
+    // Officers may have admitted the studies since.
+    let owner = try calls.cluster.site(.imageOwner)
+    let stored = try await during("applying the rules") {
+      try await owner.retention(.due(DueQuestion(studyIDs: order.subjectIDs))).studies
+    }
+    return stored.isEmpty ? order.number : nil
+  }
+
   private func eraseList(_ code: IDPrefix, in cluster: ClusterConnection, _ output: Output)
     async throws -> ExitStatus
   {
     let calls = TrustCalls(cluster, output)
+    if let number = try await erasure(of: code, calls) {
+      output.remark("erasure \(number) has been ordered for this list already")
+      return try await receipt.show(number, isNew: true, calls, output)
+    }
     // An open decision keeps its studies, even if further ones have become due since.
     let open = try await calls.list(
       TrustMethods.listDecisions, Empty(), during: "listing the decisions"
     ).first { $0.dueDigest.map(code.matches) == true && $0.erasure?.site == cluster.person.site }
-    let order = try await RetentionSheet(output: output)
-      .printErasure(of: open?.erasure?.ids ?? [], listedAs: code, in: cluster)
+    let sheet = RetentionSheet(output: output)
+    let order = try await sheet.printErasure(
+      of: open?.erasure?.ids ?? [], listedAs: code, in: cluster)
     try confirmation.ask("order this erasure", output)
+    // A rule or a label may have changed while the question waited.
+    if confirmation.asks { _ = try await cluster.dueList(order.subjectIDs, listedAs: code) }
     let ordered = try await calls.call(
       TrustMethods.orderErasure, order, during: "ordering the erasure")
     if receipt.waits {

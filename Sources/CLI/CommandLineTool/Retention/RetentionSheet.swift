@@ -51,28 +51,13 @@ struct RetentionSheet {
   func printErasure(of ids: [[UInt8]], listedAs code: IDPrefix, in cluster: ClusterConnection)
     async throws -> ErasureOrder
   {
-    let owner = try cluster.site(.imageOwner)
-    let studies = try await during("applying the rules") {
-      try await owner.retention(.due(DueQuestion(studyIDs: ids))).studies
-    }
-    let order = ErasureOrder(
-      subjectIDs: studies.map(\.studyID), dueDigest: Self.digest(of: studies))
-    if !studies.isEmpty { try await cluster.refuseHeld(order) }
-    let kept = studies.first { $0.state != .due }
-    guard kept == nil, !studies.isEmpty, code.matches(order.dueDigest) else {
-      let cause =
-        kept.map { "the study \($0.studyID.shortID) is no longer due" }
-        ?? "the studies that are due are not those of the list \(code.digits.prefix(12))"
-      throw CommandFailure(
-        .badInput, "nothing was erased: \(cause)",
-        advice: "list them again with 'sfmedir admin retention --due'", code: "LIST_CHANGED")
-    }
+    let (order, studies) = try await cluster.dueList(ids, listedAs: code)
     output.print("The erasure takes these studies for good, with removed and replaced copies:\n")
     printTable(of: studies)
     return order
   }
 
-  private static func digest(of studies: [StudyRetention]) -> [UInt8] {
+  fileprivate static func digest(of studies: [StudyRetention]) -> [UInt8] {
     DueList.digest(of: studies.map(\.mark))
   }
 
@@ -126,5 +111,30 @@ struct RetentionSheet {
         "the owner's clock says \(reply.clockToday), but the masters have not run that long; if"
           + " that is right, an officer confirms it with 'sfmedir admin retention --today DATE'"
       ))
+  }
+}
+
+extension ClusterConnection {
+  /// Applies the rules again to a list, and returns it with the order that erases it.
+  func dueList(_ ids: [[UInt8]], listedAs code: IDPrefix) async throws
+    -> (order: ErasureOrder, studies: [StudyRetention])
+  {
+    let owner = try site(.imageOwner)
+    let studies = try await during("applying the rules") {
+      try await owner.retention(.due(DueQuestion(studyIDs: ids))).studies
+    }
+    let order = ErasureOrder(
+      subjectIDs: studies.map(\.studyID), dueDigest: RetentionSheet.digest(of: studies))
+    if !studies.isEmpty { try await refuseHeld(order) }
+    let kept = studies.first { $0.state != .due }
+    guard kept == nil, !studies.isEmpty, code.matches(order.dueDigest) else {
+      let cause =
+        kept.map { "the study \($0.studyID.shortID) is no longer due" }
+        ?? "the studies that are due are not those of the list \(code.digits.prefix(12))"
+      throw CommandFailure(
+        .badInput, "nothing was erased: \(cause)",
+        advice: "list them again with 'sfmedir admin retention --due'", code: "LIST_CHANGED")
+    }
+    return (order, studies)
   }
 }

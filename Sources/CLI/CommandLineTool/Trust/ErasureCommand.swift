@@ -110,6 +110,11 @@ extension Erasure {
   /// has waited for.
   fileprivate func report(wantsReceipt: Bool, isNew: Bool, to output: Output) throws {
     let order = order ?? ErasureOrder()
+    if isVoid, isNew, order.wholeSite {
+      throw CommandFailure(
+        .someFailed, "a legal hold has stopped the erasure, but the site has lost its keys",
+        advice: "get them back within undo_days, with 'sfmedir restore --before'")
+    }
     if isVoid, isNew {
       throw CommandFailure(
         .temporary,

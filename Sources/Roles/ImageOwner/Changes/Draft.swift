@@ -278,6 +278,8 @@ final class Draft {
   /// come before their children, and a file is removed before another one takes its place.
   var changes: [PlainRow] {
     func rank(_ row: PlainRow) -> UInt32 {
+      // Masters let no file leave a hold.
+      if row.facts.effect == .hold { return 0 }
       // The undo of an approval must find each diagnosis that has left.
       if row.facts.type == UnknownDiagnoses.rowType.number, !row.facts.deleted {
         return 2 * RowKind.labels.rawValue - 1

@@ -74,28 +74,30 @@ extension Draft {
     }
   }
 
-  /// Returns where the draft takes stored files: the id that names them now, the id that will name
-  /// them, and their future study.
-  private func moves(storing record: ObjectRecord?) -> [(
-    from: [UInt8], to: [UInt8], study: [UInt8]
-  )] {
+  /// The id that names some files now, the id that will name them, and their future study.
+  private typealias Move = (from: [UInt8], to: [UInt8], study: [UInt8])
+
+  /// Returns where the draft takes stored files.
+  private func moves(storing record: ObjectRecord?) -> [Move] {
     let series = record.map { self[RowName(.object, $0.objectID)].facts.parent }
     let arriving = series.map { self[RowName(.series, $0)].facts.parent }
-    return changes.filter { $0.version > 0 }.compactMap { row in
+    return changes.filter { $0.version > 0 }.flatMap { row -> [Move] in
       let old = before(row.name).facts
       let id = row.name.id
       switch row.name.kind {
       case .study:
         let stays = old.parent == row.facts.parent
-        return stays && old.consents.allSatisfy(row.facts.consents.contains) ? nil : (id, id, id)
-      case .series: return old.parent == row.facts.parent ? nil : (id, id, row.facts.parent)
+        return stays && old.consents.allSatisfy(row.facts.consents.contains) ? [] : [(id, id, id)]
+      case .series: return old.parent == row.facts.parent ? [] : [(id, id, row.facts.parent)]
       case .object:
-        // A correction may state another Study Instance UID.
-        guard let arriving, row.facts.removed.count > old.removed.count,
-          found.object(of: row.name)?.lineage.study.bytes != arriving
-        else { return nil }
-        return (id, arriving, arriving)
-      default: return nil
+        // A correction may state another Study Instance UID, and so may the copy that returns.
+        let removed = Set(row.facts.removed).subtracting(old.removed)
+        guard !removed.isEmpty, let object = found.object(of: row.name) else { return [] }
+        let rivals = found.files(of: object).filter { removed.contains($0.file.number) }
+          .compactMap(rival).map { self[.series($0.object.lineage.series)].facts.parent }
+        return Set(rivals + [arriving ?? []]).subtracting([[], object.lineage.study.bytes])
+          .map { (id, $0, $0) }
+      default: return []
       }
     }
   }

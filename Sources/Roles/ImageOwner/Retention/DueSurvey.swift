@@ -33,10 +33,11 @@ struct DueSurvey {
       call: call, owner: draft.owner, rules: try await draft.rules(),
       today: RetentionPeriod.day(at: clock.sureTime))
     if !question.studyIDs.isEmpty {
+      var studies: [StudyRetention] = []
       for part in question.studyIDs.compactMap({ Subject($0) }).parts(of: subjectsAtOnce) {
-        let studies = try await survey.judge(part)
-        try await survey.send(studies)
+        studies += try await survey.judge(part)
       }
+      try await survey.send(studies)
     } else if !survey.rules.isEmpty {
       try await survey.judgeSite(sendsAll: question.all)
     }
@@ -57,9 +58,9 @@ struct DueSurvey {
       let replies = try await owner.rows.collect(MasterCloudMethods.readRows, request, call.context)
       let patients = replies.flatMap(\.subjectIDs).compactMap { Subject($0) }
       for part in patients.parts(of: Self.subjectsAtOnce) {
-        let studies = try await judge(part)
-        if sendsAll { try await send(studies) } else { due += studies.filter { $0.state == .due } }
+        due += try await judge(part).filter { sendsAll || $0.state == .due }
       }
+      if sendsAll { try await send(exchange(&due, with: [])) }
       // A study that changes its patient meanwhile may come twice.
       var seen: Set<[UInt8]> = []
       due = Array(
@@ -70,14 +71,42 @@ struct DueSurvey {
       let next = replies.last?.next ?? []
       request.id = request.id.lexicographicallyPrecedes(next) ? next : []
     } while !request.id.isEmpty
-    try await send(due)
+    try await send(due, onlyDue: true)
   }
 
-  private func send(_ studies: [StudyRetention]) async throws {
-    for part in studies.parts(of: Self.studiesInReply) {
+  private mutating func send(_ judged: [StudyRetention], onlyDue: Bool = false) async throws {
+    var studies = judged
+    let due = studies.filter { $0.state == .due }.map(\.studyID)
+    for part in due.parts(of: DueList.maximumStudies) {
+      let blocked = try await holds(againstErasing: part)
+      for at in studies.indices {
+        guard let hold = blocked[studies[at].studyID] else { continue }
+        studies[at].state = .held
+        studies[at].remark = "a replaced copy is under the \(hold.text)"
+        studies[at].patient = ""
+        byState[.due, default: 1] -= 1
+        byState[.held, default: 0] += 1
+      }
+    }
+    for part in studies.filter({ !onlyDue || $0.state == .due }).parts(of: Self.studiesInReply) {
       call.context.audit(files: part.map(\.studyID))
       try await call.send(RetentionReply(studies: part))
     }
+  }
+
+  /// Returns a hold for each study whose erasure would take a held copy in another study. The
+  /// masters answer for a whole order, so this halves the list.
+  private func holds(againstErasing ids: [[UInt8]]) async throws -> [[UInt8]: LegalHold] {
+    let draft = try Draft(at: owner, call.context)
+    guard let hold = try await draft.holds(against: ErasureOrder(subjectIDs: ids)).first else {
+      return [:]
+    }
+    if ids.count == 1 { return [ids[0]: hold] }
+    var found: [[UInt8]: LegalHold] = [:]
+    for half in ids.parts(of: (ids.count + 1) / 2) {
+      found.merge(try await holds(againstErasing: half)) { $1 }
+    }
+    return found
   }
 
   /// Returns the verdicts on the studies of these patients, or on these studies, and counts them.

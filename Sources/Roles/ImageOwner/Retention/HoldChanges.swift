@@ -66,9 +66,13 @@ struct HoldChanges {
     var seen: Set<[UInt8]> = [[]]
     names = (names + further).filter { seen.insert($0).inserted }
 
-    // A repeated command finds its hold, and another reason gives another hold.
-    let name = LegalHold.rowType.name(for: draft.naming.token(.alias, "hold \(key) \(reason)"))
-    try await draft.load([], .samples, typed: [name.id])
+    // A repeated command finds its hold, and another reason gives another hold. No name is used
+    // twice, because a restore takes the highest version of a row.
+    let mark = Holds.token(for: draft.naming.token(.alias, "hold \(key) \(reason)"))
+    try await draft.load([], .samples, typed: [mark])
+    let name =
+      draft.rows(withToken: mark).first { !$0.facts.deleted }?.name
+      ?? LegalHold.rowType.name(for: Runtime.entropy.bytes(ObjectLimits.tokenBytes))
     let present: LegalHold? = draft[name].value()
     let hold =
       present
@@ -76,8 +80,8 @@ struct HoldChanges {
         id: name.id, reason: reason, subject: subjects.first?.bytes ?? [], placedBy: command.person,
         placedAtMilliseconds: Runtime.clock.wallMilliseconds())
     if present == nil {
-      draft[name].set(
-        hold, parent: subjects.first, tokens: names.prefix(Self.firstTokens).map(Holds.token))
+      let tokens = [mark] + names.prefix(Self.firstTokens).map(Holds.token)
+      draft[name].set(hold, parent: subjects.first, tokens: tokens)
     }
     var outcome = TargetOutcome(ids: subjects.prefix(16).map(\.bytes), counts: counts(of: subjects))
     outcome.changed = present == nil || draft.before(name).command == command.id

@@ -14,6 +14,7 @@ struct RetentionCall {
   private let committer: Committer
 
   private static let holdsAtOnce = 1000
+  private static let longestWait = Duration.seconds(540)
 
   static func answer(_ call: Call, at owner: ImageOwner) async throws {
     let request = try await call.receiveMessage()
@@ -45,14 +46,7 @@ struct RetentionCall {
       try await DueSurvey.answer(question, call, in: draft)
     case .hold(let request):
       try await PatientRegister.prepare(request.targets, at: owner, call.context)
-      do {
-        try await change { draft, _ in
-          try await HoldChanges(draft: draft, command: committer.command).place(request)
-        }
-      } catch let error as RPCError where error.code == .aborted {
-        throw RPCError(
-          .aborted, "the hold is not placed, because an erasure or a change is running; try again")
-      }
+      try await place(request)
     case .release(let digits):
       try await change { draft, _ in
         try await HoldChanges(draft: draft, command: committer.command).release(digits)
@@ -67,6 +61,21 @@ struct RetentionCall {
         try clock.confirm(day: Int(day))
         call.context.audit(detail: "confirmed the date")
         return RetentionReply()
+      }
+    }
+  }
+
+  /// Places holds. Masters refuse them while they carry out an erasure at the site.
+  private func place(_ request: HoldRequest) async throws {
+    let deadline = Instant.now + Self.longestWait
+    while true {
+      do {
+        return try await change { draft, _ in
+          try await HoldChanges(draft: draft, command: committer.command).place(request)
+        }
+      } catch let error as RPCError where error.code == .aborted {
+        guard Instant.now >= deadline else { continue }
+        throw RPCError(.aborted, "the hold is not placed, because an erasure still runs; try again")
       }
     }
   }

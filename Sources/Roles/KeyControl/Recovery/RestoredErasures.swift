@@ -64,6 +64,7 @@ extension RestoredKeyStore {
     let places = Dictionary(
       contents.state.erasures.enumerated().map { ($1.order?.number ?? 0, $0) }
     ) { first, _ in first }
+    let latest = places.keys.max() ?? 0
     for erasure in erasures {
       guard let order = erasure.order, (1..<1 << 62).contains(order.number),
         laterErasures.count < 100_000,
@@ -73,6 +74,9 @@ extension RestoredKeyStore {
         if contents.state.erasures[place].outcome == nil {
           contents.state.erasures[place].outcome = erasure.outcome
         }
+      } else if erasure.isOfList, order.number < latest {
+        // This key store has dropped the finished list.
+        continue
       } else if laterErasures[order.number].map({ weight($0) < weight(erasure) }) ?? true {
         // The stages begin again, because the restore has brought the bytes back.
         var repeated = Erasure(order: order, outcome: erasure.outcome).abridged

@@ -9,6 +9,10 @@ extension KeyStoreContents {
   static let maximumErasedIDs = 1000
   private static let maximumOpenErasures = 200
   private static let keptReceipts = 100
+  /// The limits for the erasures of due lists in the whole cluster. Each takes up to 120 KB of the
+  /// key store, and they come regularly.
+  private static let maximumOpenLists = 100
+  private static let keptLists = 20
 
   /// Numbers, signs and stores an erasure order. If it erases a whole site, that site loses its
   /// keys and its owners at once.
@@ -22,6 +26,12 @@ extension KeyStoreContents {
     guard open < Self.maximumOpenErasures || request.lifts != 0 else {
       throw RPCError(
         .resourceExhausted, "\(Self.maximumOpenErasures) erasures of this site are not finished")
+    }
+    let lists = state.erasures.count { $0.isOfList && $0.stage != .finished }
+    guard lists < Self.maximumOpenLists || request.dueDigest.isEmpty else {
+      throw RPCError(
+        .resourceExhausted,
+        "\(lists) erasures of due lists are not finished; 'sfmedir admin erasure' says when")
     }
     if request.lifts != 0 { try checkLifting(by: request) }
     var order = request
@@ -72,7 +82,13 @@ extension KeyStoreContents {
 
   /// Keeps only the orders of old erasures. The site with the most receipts loses one, so that no
   /// site displaces those of another.
+  ///
+  /// An old due list goes as a whole. The masters and its receipt have the order, and if a restore
+  /// from older copies returns its studies, they are only due again.
   private mutating func dropOldReceipts() {
+    let lists = state.erasures.filter { $0.isOfList && $0.stage == .finished }
+    let old = Set(lists.dropLast(Self.keptLists).map(\.order?.number))
+    state.erasures.removeAll { old.contains($0.order?.number) }
     let whole = state.erasures.indices.filter {
       state.erasures[$0].stage == .finished
         && (state.erasures[$0].receipt != nil || state.erasures[$0].decision != nil)
@@ -225,6 +241,8 @@ extension KeyStoreContents {
 }
 
 extension Erasure {
+  /// Whether the order erases a list of studies that were due.
+  var isOfList: Bool { order?.dueDigest.isEmpty == false }
   var awaitsLeader: Bool { [.hiding, .deleting, .waiting].contains(stage) }
   var awaitsPurge: Bool { [.purging, .destroying].contains(stage) }
 

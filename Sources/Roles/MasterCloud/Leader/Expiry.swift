@@ -11,6 +11,9 @@ struct Expiry: Sendable {
   let log: any ReplicatedLog
   let keys: KeySource
   let audit: (any AuditTrail)?
+  /// The limit of the last pass, if it has met held files. They may stay for years, so the next
+  /// pass waits for a tick.
+  let examined = Locked<RunningTime?>(nil)
 
   /// Whether an open alarm about loss stops all expiry.
   var isHeld: Bool { audit?.holdsExpiry == true }
@@ -34,8 +37,9 @@ struct Expiry: Sendable {
 
   /// Erases removed files and former versions of rows, unless an alarm about loss is open.
   func run() async throws {
-    try await eraseFiles()
-    let expired = ForgetHistory(replacedUntilMilliseconds: try await limit().milliseconds)
+    let until = try await limit()
+    if examined.withLock({ $0 }) != until { try await eraseFiles() }
+    let expired = ForgetHistory(replacedUntilMilliseconds: until.milliseconds)
     for forget in [expired] + keys.ring.retiredHistory {
       while !isHeld, try await state.read({ try $0.rowHistory.hasVersions(for: forget) }) {
         try await log.propose(.forgetHistory(forget)).check()
@@ -58,11 +62,18 @@ struct Expiry: Sendable {
 
   func eraseFiles() async throws {
     let until = try await limit()
+    var place: FileTable.RemovalPlace?
+    var hasHeldFiles = false
     while !isHeld {
-      let ids = try await state.read {
-        try $0.fileTable.removedFiles(until: until, limit: ObjectLimits.files)
+      let (ids, last) = try await state.read { [place] in
+        try $0.fileTable.removedFiles(until: until, after: place, limit: ObjectLimits.files)
       }
-      if ids.isEmpty { return }
+      guard let last else { return examined.withLock { $0 = hasHeldFiles ? until : nil } }
+      place = last
+      if ids.isEmpty {
+        hasHeldFiles = true
+        continue
+      }
       let erase = EraseFiles(
         fileIDs: ids.map(\.bytes), removedUntilMilliseconds: until.milliseconds)
       try await log.propose(.eraseFiles(erase)).check()

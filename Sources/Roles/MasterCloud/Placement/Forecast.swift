@@ -8,7 +8,9 @@ final class Forecast: Sendable {
   private let state: ClusterState
   /// The worker's last rate in encrypted bytes a day, if it took too many objects for a call.
   private let slowRate = Locked<Double?>(nil)
+  private let isNeeded = Wakeup()
 
+  private static let sampledObjects = 500
   private static let window = Duration.days(30)
   private static let objectsAtOnce = 2000
   private static let longestDays = 36_500.0
@@ -17,7 +19,8 @@ final class Forecast: Sendable {
 
   func start(on workers: Workers) {
     let pause = Duration.seconds(600)
-    workers.start(Worker("forecast", every: pause, priority: .utility)) { [self] in
+    workers.start(Worker("forecast", every: pause, wakeOn: isNeeded, priority: .utility)) {
+      [self] in
       let measured = try await measure(atMost: .max)
       slowRate.withLock { $0 = measured.objects < Self.objectsAtOnce ? nil : measured.rate }
       return .idle
@@ -30,9 +33,12 @@ final class Forecast: Sendable {
     if rate == nil {
       let measured = try await measure(atMost: Self.objectsAtOnce)
       // A part of the objects would give too late a day.
-      if measured.objects < Self.objectsAtOnce { rate = measured.rate }
+      if measured.objects < Self.objectsAtOnce { rate = measured.rate } else { isNeeded.signal() }
     }
-    Self.spread(rate ?? 0, over: &status, at: Runtime.clock.wallTime())
+    let latest = try await state.read {
+      try $0.objectTable.shadowsOfLatestObjects(Self.sampledObjects)
+    }
+    Self.spread(rate ?? 0, like: latest, over: &status, at: Runtime.clock.wallTime())
   }
 
   /// Returns the encrypted bytes that all sites have stored on an average day of the window, or of
@@ -62,15 +68,18 @@ final class Forecast: Sendable {
 
   /// Divides a rate of encrypted bytes a day among the slaves that take new shadows.
   ///
-  /// A slave keeps its share of the shadows. An emptier one gets more, because placement prefers
-  /// free space, but it gets at most one shadow of each object.
-  static func spread(_ rate: Double, over status: inout ClusterStatusReply, at now: Timestamp) {
+  /// A slave keeps its share of the latest shadows, which reflects its failure domain. A new one
+  /// has none yet, and gets its share of the free space, up to an equal share.
+  static func spread(
+    _ rate: Double, like latest: [String: Int], over status: inout ClusterStatusReply,
+    at now: Timestamp
+  ) {
     func room(_ slave: SlaveHealth) -> Double {
       Double(slave.freeBytes - min(slave.freeBytes, slave.reserveBytes))
     }
     let active = status.slaves.filter { $0.reachable && $0.condition == .active }
     let taking = active.filter { room($0) > 0 }
-    let stored = taking.reduce(1.0) { $0 + Double($1.storedBytes) }
+    let shadows = Double(max(1, taking.reduce(0) { $0 + latest[$1.node, default: 0] }))
     let free = taking.reduce(1.0) { $0 + room($1) }
     let all = status.slaves.reduce(0.0) { $0 + Double($1.storedBytes) }
     // Slaves are not trusted, and no object has more than 16 times its size.
@@ -81,7 +90,8 @@ final class Forecast: Sendable {
         continue
       }
       let share = max(
-        Double(slave.storedBytes) / stored, min(room(slave) / free, 1 / Double(taking.count)))
+        Double(latest[slave.node, default: 0]) / shadows,
+        min(room(slave) / free, 1 / Double(taking.count)))
       let daily = min(rate * expansion * share, 1e18).rounded(.up)
       status.slaves[at].growthBytesPerDay = UInt64(daily)
       // A slave with a bucket moves old segments off its disk.

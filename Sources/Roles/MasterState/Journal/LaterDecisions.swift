@@ -14,11 +14,12 @@ package struct LaterDecisions: Sendable {
   private var removedRules: Set<[UInt8]> = []
   private var latestStudies: [[UInt8]: Study] = [:]
 
-  /// The consents on which a study has come to depend, for example by a move or a merge.
+  /// The patient and the consents that a study has got, for example by a move or a merge.
   package struct Study: Sendable {
     package let site: String
     package let name: RowName
     let version: UInt32
+    package let patient: [UInt8]
     package let consents: [[UInt8]]
   }
 
@@ -36,7 +37,7 @@ package struct LaterDecisions: Sendable {
   package var digest: [UInt8] {
     sha256(
       objections.flatMap { $0.key?.encoded() ?? [] }
-        + studies.flatMap { sha256($0.name.id + $0.consents.joined()) })
+        + studies.flatMap { sha256($0.name.id + $0.patient + $0.consents.joined()) })
   }
 
   /// Keeps a fact if it is a signed order, an objection, a hold, a rule or a changed study.
@@ -67,7 +68,8 @@ package struct LaterDecisions: Sendable {
       isAuthentic(row, key.scope)
     {
       latestStudies[name] = Study(
-        site: key.scope, name: row.name, version: row.version, consents: row.stated.consents)
+        site: key.scope, name: row.name, version: row.version, patient: row.stated.parent,
+        consents: row.stated.consents)
     }
   }
 

@@ -210,6 +210,71 @@ struct CheckedCommit: StateTable, CheckedUpload {
     }
   }
 
+  // MARK: Holds
+
+  /// Throws if the commit removes a held file, or takes one out of its hold. Another copy of its
+  /// instance may take its place, because the former copy does not expire.
+  private func checkHolds() throws {
+    // A hold must not succeed while the masters go on to erase what it may cover.
+    if written.values.contains(where: {
+      $0.version == 1 && $0.stated.isHolding && !$0.stated.tokens.isEmpty
+    }), try erasureTable.isUnderWay(at: site) {
+      throw RPCError(.rowChanged, "the masters are carrying out an erasure")
+    }
+    let removed = toggled.filter(\.file.isVisible)
+    let moving = writtenInOrder.filter { [.study, .series].contains($0.kind) && $0.version > 1 }
+    if removed.isEmpty, moving.isEmpty { return }
+    let holds = try holdTable(of: site)
+    if holds.isEmpty { return }
+    try checkRemoval(of: removed, holds)
+    for row in moving {
+      let old = try rows.facts(row.kind, row.id)
+      if old.parent == row.stated.parent, old.consents.allSatisfy(row.stated.consents.contains) {
+        continue
+      }
+      let study = row.kind == .study ? row.id : row.stated.parent
+      try require(holds.ids(under: row.id), toCover: row.id, in: study)
+    }
+  }
+
+  private func checkRemoval(of removed: [FileTable.Copy], _ holds: HoldTable) throws {
+    var successors: [[UInt8]: SeriesID] = [:]
+    for file in record?.files ?? [] {
+      for name in [file.fileID, file.instanceToken] { successors[name] = series }
+    }
+    for copy in toggled where !copy.file.isVisible {
+      let own = try objectTable.entry(copy.objectID)?.series
+      for name in [copy.file.fileID, copy.file.instanceToken] { successors[name] = own }
+    }
+    successors[[]] = nil
+    let byObject = Dictionary(grouping: removed, by: \.objectID)
+    for (id, copies) in byObject.sorted(by: { $0.key < $1.key }) {
+      let ids = try holds.ids(over: [id])
+      guard let first = ids.first else { continue }
+      let places = copies.compactMap {
+        successors[$0.file.fileID] ?? successors[$0.file.instanceToken]
+      }
+      guard places.count == copies.count else {
+        throw RPCError(.underHold, "the legal hold \(first.shortID) covers these files")
+      }
+      for place in Set(places) {
+        let study = try future(.series, place.bytes)?.stated.parent ?? []
+        if try objectTable.entry(id)?.study?.bytes == study { continue }
+        try require(ids, toCover: study, in: study)
+      }
+    }
+  }
+
+  /// Throws unless the holds will cover a study or one of its series. The owner extends them when
+  /// it tries again.
+  private func require(_ holds: [[UInt8]], toCover id: [UInt8], in study: [UInt8]) throws {
+    let facts = try future(.study, study)?.stated ?? RowFacts()
+    let tokens = Set(([id, study, facts.parent] + facts.consents).map(Holds.token))
+    for hold in holds where try tokens.isDisjoint(with: future(.typed, hold)?.stated.tokens ?? []) {
+      throw RPCError(.rowChanged, "the legal hold \(hold.shortID) must follow these files")
+    }
+  }
+
   // MARK: Files
 
   private func checkInstances(overridesErasure: Bool) throws {
@@ -228,26 +293,6 @@ struct CheckedCommit: StateTable, CheckedUpload {
         throw RPCError(.instanceErased, "officers have erased this instance")
       }
     }
-  }
-
-  /// Throws if the commit removes a held file. Another copy of its instance may take its place,
-  /// because the former copy does not expire.
-  private func checkHolds() throws {
-    // A hold must not succeed while the masters go on to erase what it covers.
-    if written.values.contains(where: { $0.stated.isHolding && !$0.stated.tokens.isEmpty }),
-      try erasureTable.isUnderWay()
-    {
-      throw RPCError(.rowChanged, "the masters are carrying out an erasure")
-    }
-    let removed = toggled.filter(\.file.isVisible)
-    if removed.isEmpty { return }
-    let arriving = (record?.files ?? []) + toggled.map(\.file).filter { !$0.isVisible }
-    let names = Set(arriving.flatMap { [$0.fileID, $0.instanceToken] }).subtracting([[]])
-    let lost = removed.filter { names.isDisjoint(with: [$0.file.fileID, $0.file.instanceToken]) }
-    guard let hold = try holdTable(of: site).ids(over: Set(lost.map(\.objectID))).first else {
-      return
-    }
-    throw RPCError(.underHold, "the legal hold \(hold.shortID) covers these files")
   }
 
   private func checkUniqueness(of key: FileTable.Key) throws {

@@ -22,7 +22,7 @@ package final class HoldTable: StateTable {
   }
 
   /// Returns the ids of the site's first holds that are in force.
-  func all(limit: Int) throws -> [[UInt8]] {
+  package func all(limit: Int = .max) throws -> [[UInt8]] {
     var found: [[UInt8]] = []
     for name in try typedRowIndex(of: site).names(.holds) where found.count < limit {
       if try !rows.facts(.typed, name.id).deleted { found.append(name.id) }
@@ -91,15 +91,15 @@ extension StateTable {
     try sitesWithKeys().filter { try !holdTable(of: $0).all(limit: 1).isEmpty }
   }
 
-  func sitesWithKeys() throws -> [String] {
+  package func sitesWithKeys() throws -> [String] {
     try database.all("SELECT DISTINCT site FROM key_usage ORDER BY site", []) { $0.text(0) }
   }
 
-  /// Returns the first of these objects whose removed files may expire.
-  func expiring(_ entries: some Sequence<ObjectEntry>, limit: Int = .max) throws -> [ObjectEntry] {
+  /// Returns those of the objects whose removed files may expire.
+  func expiring(_ entries: [ObjectEntry]) throws -> [ObjectEntry] {
     var tables: [String: HoldTable] = [:]
     var found: [ObjectEntry] = []
-    for entry in entries where found.count < limit {
+    for entry in entries {
       let table = try tables[entry.site] ?? holdTable(of: entry.site)
       tables[entry.site] = table
       if try !table.stopsExpiry(of: entry) { found.append(entry) }

@@ -191,7 +191,7 @@ extension RowFacts {
   /// Whether this is the row of a hold or a rule that is in force.
   var isHolding: Bool { effect == .hold && !deleted }
 
-  var outlastsParent: Bool { effect == .tombstone || isHolding }
+  var outlastsParent: Bool { effect == .tombstone || effect == .hold }
 }
 
 extension SealedRow {

@@ -6,9 +6,8 @@ import SQLite
 extension ErasureScope {
   /// Whether the order would take a held file, or something else than the officers have seen.
   func isRefused() throws -> Bool {
-    if try hasChangedPatient() || hasChangedStudy() { return true }
-    // The key control entity refuses the order for a held site, because it destroys the keys.
-    return try !order.wholeSite && !holdTable(of: order.site).ids(against: order).isEmpty
+    try hasChangedPatient() || hasChangedStudy()
+      || !holdTable(of: order.site).ids(against: order).isEmpty
   }
 
   /// Whether a study that was listed as due has got or lost a file, or has another patient.

@@ -119,11 +119,14 @@ package struct ErasureTable: StateTable {
       "INSERT INTO orders VALUES (?, ?)", [Self.value(order), .blob(order.encoded())])
   }
 
-  /// Whether the latest order that has found something needs further steps.
-  func isUnderWay() throws -> Bool {
+  /// Whether the latest order that has found something is of this site, and needs further steps.
+  func isUnderWay(at site: String) throws -> Bool {
     try database.hasRow(
-      "(SELECT max(number) latest FROM erasures) WHERE latest IS NOT NULL"
-        + " AND NOT EXISTS (SELECT 1 FROM orders WHERE number = latest)", [])
+      """
+      erased_names INDEXED BY erased_names_by_order WHERE site = ? AND number = (
+        SELECT latest FROM (SELECT max(number) latest FROM erasures)
+        WHERE NOT EXISTS (SELECT 1 FROM orders WHERE orders.number = latest))
+      """, [.text(site)])
   }
 
   /// Completes an order without any effect, so that nothing repeats it.

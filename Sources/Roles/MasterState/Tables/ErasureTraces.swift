@@ -102,6 +102,8 @@ extension ErasureScope {
   private func forgetHistory(of name: RowName, at site: String, writtenUntil: Timestamp = .latest)
     throws
   {
+    // A released hold stops expiry for as long as it has its history.
+    guard try rowTable(of: site).facts(name.kind, name.id).effect != .hold else { return }
     try database.query(
       "DELETE FROM rows WHERE site = ? AND kind = ? AND id = ? AND replaced_at > 0"
         + " AND written_at <= ?",

@@ -21,6 +21,13 @@ package struct FileTable: StateTable {
     package let file: ObjectFile
   }
 
+  /// The place of a removed file in the order of removals.
+  package struct RemovalPlace: Sendable {
+    let time: Int64
+    let object: Int64
+    let number: Int64
+  }
+
   /// The names by which files are found.
   enum Key: CaseIterable {
     case id, instance
@@ -142,27 +149,30 @@ package struct FileTable: StateTable {
       """, [.id(copy.objectID), .number(copy.file.number), .number(time.milliseconds)])
   }
 
-  /// Returns the ids of up to `limit` files that were removed before `time`, can still be restored,
-  /// and are under no hold. `time` is no date, but the total time for which the cluster has had a
-  /// leader.
-  package func removedFiles(until time: RunningTime, limit: Int) throws -> [FileID] {
-    let expired = "WHERE NOT gone AND removed_after < ?"
-    let until = DatabaseValue.number(time.milliseconds)
-    let isAnyHeld = try sitesWithKeys().contains { try !holdTable(of: $0).isEmpty }
-    // Held files stay at the front, so they must not use up the limit.
-    let entries = try objectTable.entries(
-      from: "objects o WHERE number IN"
-        + " (SELECT object FROM removals INDEXED BY removals_by_age \(expired) LIMIT ?)",
-      [until, .number(isAnyHeld ? -1 : limit)])
-    var ids: [FileID] = []
-    for entry in try expiring(entries, limit: limit) where ids.count < limit {
-      let numbers = try database.all(
-        "SELECT number FROM removals \(expired) AND object = ? LIMIT ?",
-        [until, .integer(entry.number), .number(limit - ids.count)]
-      ) { UInt32($0.integer(0)) }
-      ids += try names(of: Set(numbers), in: entry.number).compactMap { FileID($0.fileID) }
+  /// Examines the next `limit` files that were removed before `time` and can still be restored.
+  /// `time` is no date, but the total time for which the cluster has had a leader.
+  ///
+  /// - Returns: the ids of those under no hold, and their last place, or nil if there was none.
+  package func removedFiles(until time: RunningTime, after place: RemovalPlace?, limit: Int) throws
+    -> (ids: [FileID], last: RemovalPlace?)
+  {
+    let start: [Int64] = [place?.time ?? -1, place?.object ?? 0, place?.number ?? 0]
+    let places = try database.all(
+      """
+      SELECT removed_after, object, number FROM removals INDEXED BY removals_by_age
+      WHERE NOT gone AND removed_after < ? AND (removed_after, object, number) > (?, ?, ?)
+      ORDER BY 1, 2, 3 LIMIT ?
+      """, [.number(time.milliseconds)] + start.map(DatabaseValue.integer) + [.number(limit)]
+    ) { RemovalPlace(time: $0.integer(0), object: $0.integer(1), number: $0.integer(2)) }
+    let byObject = Dictionary(grouping: places, by: \.object)
+    let entries = try byObject.keys.sorted().flatMap {
+      try objectTable.entries(from: "objects o WHERE number = ?", [.integer($0)])
     }
-    return ids
+    let files = try expiring(entries).flatMap { entry in
+      let numbers = byObject[entry.number, default: []].map { UInt32($0.number) }
+      return try names(of: Set(numbers), in: entry.number)
+    }
+    return (files.compactMap { FileID($0.fileID) }, places.last)
   }
 
   /// Returns the files that a new version of an object's row would remove or restore, in their

@@ -18,6 +18,18 @@ extension ObjectTable {
     ) { $0.time(0) }
   }
 
+  /// Returns how many shadows of the latest objects each slave has.
+  package func shadowsOfLatestObjects(_ count: Int) throws -> [String: Int] {
+    let found = try database.all(
+      """
+      SELECT slave, count(*)
+      FROM (SELECT object_id, epoch FROM objects ORDER BY number DESC LIMIT ?)
+        CROSS JOIN placements USING (object_id, epoch) GROUP BY slave
+      """, [.number(count)]
+    ) { ($0.text(0), Int($0.integer(1))) }
+    return Dictionary(found, uniquingKeysWith: +)
+  }
+
   /// Adds up the first `limit` objects that the site has stored after `time`.
   package func stored(at site: String, after time: Timestamp, limit: Int) throws -> StoredSum {
     try database.first(

@@ -101,7 +101,8 @@ function slaveChart(slaves, size) {
   const longest = Math.max(365, ...slaves.map(({ full_at: time }) => (time ? daysLeft(time) : 0)));
   const rows = slaves.map(({ node, full_at: time, growth_bytes_per_day: rate }) => {
     const gain = h("span.muted", rate > 0 && `${size(rate)} a day`);
-    if (!time) return [h("span", node), h("span"), h("span.muted", "No day in sight"), gain];
+    const remark = rate > 0 ? "No day in sight" : "No growth is known";
+    if (!time) return [h("span", node), h("span"), h("span.muted", remark), gain];
     const days = daysLeft(time);
     const mood = days <= NOTICE_DAYS ? ".soon" : "";
     const end = h(`span${mood}`, h("time", day(time)), `, ${distance(days)}`);

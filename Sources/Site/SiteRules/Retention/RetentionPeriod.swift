@@ -50,6 +50,8 @@ public struct RetentionPeriod: Equatable, Sendable {
 
   /// The days with which the clock of a device begins after a reset.
   private static let resetDays = [19_800_101, 20_000_101]
+  /// The birth dates that systems and people enter for an unknown one.
+  private static let placeholderBirths = resetDays + [19_010_101, 19_111_111, 19_700_101]
   private static let firstDigitalDay = 19_710_101
   private static let year = 10_000
 
@@ -84,10 +86,11 @@ public struct RetentionPeriod: Equatable, Sendable {
       texts.compactMap { number(Patient.birthDate(from: $0)) }.filter { day - $0 < 121 * year }
     }
     let own = study.parts.filter { !$0.namesFormerPatient }.map(\.dicom.birthDate)
-    var birth = plausible(own + study.birthDates).max()
+    var birth = plausible(own + study.birthDates).filter { !placeholderBirths.contains($0) }.max()
     guard birth ?? 0 <= day else { return .inDoubt("its date is before the patient's birth") }
     if let known = birth {
-      let others = plausible(study.possibleBirthDates + study.parts.map(\.dicom.birthDate))
+      let others = plausible(
+        study.birthDates + study.possibleBirthDates + study.parts.map(\.dicom.birthDate))
       // An age counts only if it contradicts the birth date.
       let byAge = study.parts.compactMap { years(in: $0.dicom.age) }.map { day - $0 * year }
         .filter { $0 - year >= known }

@@ -1,0 +1,85 @@
+import Base
+import ImagePipeline
+import Keys
+import MasterState
+import Messages
+
+extension LaterDecisions {
+  /// Reports the later holds and rules. Returns further versions of holds, with the studies that
+  /// came under them only after the restored time, and so return to a patient without a hold.
+  func extendedHolds(for state: StateBuilder, keys: KeyRing, _ findings: Findings) throws -> [Fact]
+  {
+    var facts: [Fact] = []
+    for site in try state.sitesWithKeys() {
+      let table = state.rowTable(of: site)
+      var studiesByToken: [[UInt8]: [[UInt8]]] = [:]
+      for study in studies where study.site == site {
+        guard let restored = try table.present(study.name)?.facts else { continue }
+        for name in Set([study.patient] + study.consents)
+          .subtracting([restored.parent] + restored.consents)
+        {
+          studiesByToken[Holds.token(for: name), default: []].append(study.name.id)
+        }
+      }
+      for hold in try holds(at: site, in: state, findings) {
+        let tokens = hold.facts?.tokens ?? []
+        let missing = Set(tokens.flatMap { studiesByToken[$0] ?? [] })
+          .filter { !tokens.contains(Holds.token(for: $0)) }.inOrder
+        facts += extend(hold, by: missing, at: site, keys: keys, findings)
+      }
+    }
+    return facts
+  }
+
+  /// Returns the holds that will be in force at a site, and reports those that the state lacks.
+  private func holds(at site: String, in state: StateBuilder, _ findings: Findings) throws
+    -> [SealedRow]
+  {
+    let table = state.rowTable(of: site)
+    var holds = try state.holdTable(of: site).all().compactMap {
+      try table.present(RowName(.typed, $0))
+    }
+    for fact in objections where fact.key?.scope == site {
+      guard case .row(let stated) = fact.value, let row = stated.row, let own = row.facts,
+        own.effect == .hold, try table.present(row.name)?.version ?? 0 < row.version
+      else { continue }
+      guard !own.tokens.isEmpty else {
+        findings.remark("a later rule of retention at the site \(site) stays in force")
+        continue
+      }
+      holds = holds.filter { $0.id != row.id } + [row]
+      let isStored =
+        try own.parent.isEmpty
+        || !state.nameTable(of: site).matches(of: own.parent, samples: true).isEmpty
+      findings.remark(
+        "the later legal hold \(row.id.shortID) at the site \(site) stays in force"
+          + (isStored ? "" : ", but the restored data lack its subject \(own.parent.shortID)"))
+    }
+    return holds
+  }
+
+  private func extend(
+    _ hold: SealedRow, by studies: [[UInt8]], at site: String, keys: KeyRing, _ findings: Findings
+  ) -> [Fact] {
+    if studies.isEmpty { return [] }
+    let cipher = RowCipher(site: site, keys: keys)
+    let problem = "hold the studies \(studies.map(\.hex).joined(separator: ", ")) again"
+    do {
+      var row = try cipher.open(hold).next(by: PlainRow.Command(.retain, by: "restore"))
+      row.facts.tokens = (row.facts.tokens + studies.map(Holds.token)).inOrder
+      guard row.facts.tokens.count <= RowLimits.tokens else {
+        findings.report("\(problem): the hold \(hold.id.shortID) has no room for them")
+        return []
+      }
+      let time = row.content.writtenAtMilliseconds
+      return try cipher.commit(of: [row]).rows.map {
+        Fact(
+          key: Self.key(of: $0, at: site),
+          value: .row(RowFact(row: $0, writtenAtMilliseconds: time)))
+      }
+    } catch {
+      findings.report("\(problem): \(error)")
+      return []
+    }
+  }
+}
