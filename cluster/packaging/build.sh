@@ -138,6 +138,7 @@ install_files() {
     debian/sfmedir-model/usr/share/sfmedir/models/default.safetensors
   install_encoder debian/sfmedir-model/usr/share/sfmedir/models/encoder.safetensors
   install_text_detector debian/sfmedir-model/usr/share/sfmedir/models/text-detector
+  install_sentence_model debian/sfmedir-model/usr/share/sfmedir/models/sentences.safetensors
 }
 
 install_learning() {
@@ -170,6 +171,18 @@ install_text_detector() {
   "${fetch[@]}" && return
   echo "WARNING: sfmedir-model has no text detector; see 'sfmedir admin model fetch --help'" >&2
   [ "$option" != --for-release ]
+}
+
+# Its download is five times that of the other models, so only a release waits for it.
+install_sentence_model() {
+  local file=${XDG_CACHE_HOME:-$HOME/.cache}/sfmedir/sentences.safetensors
+  if [ -e "$file" ]; then
+    install -m 644 "$file" "$1"
+  elif [ "$option" = --for-release ]; then
+    "$programs/sfmedir" admin model fetch --sentences --out "$1"
+  else
+    echo "sfmedir-model has no sentence model; 'sfmedir admin model fetch --sentences' gets it" >&2
+  fi
 }
 
 write_changelog

@@ -17,7 +17,7 @@ import pandas as pd
 from tqdm.auto import tqdm
 
 from sfmedir import _duplicates, _originals, _volume
-from sfmedir._filters import as_query, warn_of_gaps
+from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
@@ -67,7 +67,8 @@ class Archive:
     Filters are text, age, since, until, label, site, collection, patient, uid, within (ids), and
     the attributes in `person["attributes"]`, such as modality, plane, body_part and sex. Each
     attribute is also a column. A list accepts any of its values, and `label` may be a dict.
-    `text="left effusion, no pneumothorax"` finds what reports affirm; `clauses` quotes them.
+    `text="left effusion, no pneumothorax"` finds what reports affirm; `clauses` quotes them,
+    with their `verdicts`. `verdict=["affirmed", "suspected"]` also admits suspicions.
     `find="mei"` also takes the beginning of a name, a Patient ID, an accession number or a word.
 
     Each method takes the id of a patient, a study, a series or a file, or its first 12 digits. If
@@ -93,7 +94,27 @@ class Archive:
 
     def cases(self, limit: int | None = None, **filters: Any) -> Cases:
         """A row for each series that matches, the latest studies first."""
-        return self._table(self._list(filters, limit))
+        found = self._list(filters, limit)
+        if not found and limit != 0 and (filters.get("text") or filters.get("find")):
+            warn_of_apart(self.apart(**filters).attrs)
+        return self._table(found)
+
+    def apart(self, **filters: Any) -> Cases:
+        """What a search by words finds besides its matches: at most ten rows for each `reason`.
+
+        The reasons are "suspected", "unknown" (a language without word lists) and "related" (by
+        meaning). `attrs` has the whole numbers of the first two, `has_sentence_model`, and as
+        `unembedded` the number of cases that were not compared by meaning.
+        """
+        if not (filters.get("text") or filters.get("find")):
+            raise ValueError("give text or find")
+        query = as_query(self._filters(filters), counts=False, apart=True, limit=1)
+        found = self._json("GET", "cases", params=query).get("apart", {})
+        table = self._table(found.pop("cases", []))
+        if table.empty:
+            table.insert(0, "reason", "")
+        table.attrs.update(found)
+        return table
 
     def search(
             self, queries: Place | Iterable[Place] | pd.DataFrame, k: int = 10, **options: Any,

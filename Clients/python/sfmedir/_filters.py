@@ -1,7 +1,7 @@
 """Filters as the parameters of a request."""
 
 import warnings
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable, Mapping
 from typing import Any
 
 
@@ -24,4 +24,14 @@ def warn_of_gaps(count: int, stacklevel: int = 3) -> None:
             f"{count} cases could not be compared with the filter, because the archive has not "
             "read their attributes yet",
             stacklevel=stacklevel,
+        )
+
+
+def warn_of_apart(counts: Mapping[Hashable, Any]) -> None:
+    """`counts` has the numbers in the field `apart` of an answer without matches."""
+    if count := counts.get("suspected", 0) + counts.get("unknown", 0):
+        warnings.warn(
+            f"no report affirms the words, but {count} cases suspect them or have them in a "
+            "language without word lists; see `apart` and the filter `verdict`",
+            stacklevel=3,
         )

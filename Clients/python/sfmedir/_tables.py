@@ -14,7 +14,9 @@ import pandas as pd
 
 from sfmedir._http import Connection, Error
 
-FIRST_COLUMNS = ["query", "rank", "group", "likeness", "similarity", "id", "diagnosis", "clauses"]
+FIRST_COLUMNS = [
+    "query", "rank", "group", "reason", "likeness", "similarity", "id", "diagnosis", "clauses",
+    "verdicts"]
 # Those of a table without rows, so that code for results also runs on none.
 EMPTY_COLUMNS = [
     *FIRST_COLUMNS, "patient", "age", "sex", "date", "modality", "plane", "body_part", "accession",

@@ -33,14 +33,12 @@ public struct Affirmation: Sendable {
   init?(_ found: Clause, in passage: Passage) {
     let words = Array(
       found.affirmed.filter { !passage.words[$0].hasDigit }.prefix(Self.maximumWords))
-    let content = passage.content(of: words)
-    let hasFinding = content.contains { passage.meanings[$0].isFinding }
-    // A sentence model finds "the heart is normal" very similar to "enlarged heart".
-    guard !content.isEmpty,
-      hasFinding || !words.contains(where: { passage.meanings[$0].isIn(.normal) }),
-      // What a denial leaves of its clause, such as "the lungs are", is often no statement.
-      hasFinding || found.denied.isEmpty || content.count > 2
-    else { return nil }
+    let meanings = passage.content(of: words).filter { passage.words[$0].text.utf8.count > 2 }
+      .map { passage.meanings[$0] }
+    // A sentence model finds "the heart is normal" and "the heart" similar to "big heart".
+    let isAbnormal =
+      meanings.contains { !$0.statesNothing } && !meanings.contains { $0.isIn(.normal) }
+    guard isAbnormal || meanings.contains(where: \.isFinding) else { return nil }
     clause = Statement(verdict: .affirmed, clause: passage.text(of: found.range)).clause
     wording = words.map { passage.text(of: $0..<$0 + 1) }.joined(separator: " ").lowercased()
     sides = Sides(of: words, in: passage)

@@ -40,6 +40,8 @@ private struct ClauseScanner {
   /// The words of the present clause in the scope of a suspicion.
   var doubted: Set<Int> = []
   var hasDenial = false
+  /// Whether the clause has words such as "no change in", after which "or" offers no alternatives.
+  var hasNegativeForm = false
   /// The position of the word with which the present suspicion begins, or nil outside a suspicion.
   var suspicion: Int?
   /// The position of the word with which the present denial begins, or nil outside a denial.
@@ -102,7 +104,7 @@ private struct ClauseScanner {
         suspicion = suspicion ?? at
       }
       state(at..<next)
-    default: break
+    default: hasNegativeForm = true
     }
     return next
   }
@@ -131,6 +133,7 @@ private struct ClauseScanner {
     suspicion = nil
     denial = nil
     hasDenial = false
+    hasNegativeForm = false
   }
 
   private mutating func denyPreceding(_ at: Int) {
@@ -176,7 +179,8 @@ private struct ClauseScanner {
     if rest.isEmpty, next < end, !hasFinding(from: start, to: words.lowerBound) { return false }
     if passage.content(of: rest).allSatisfy({ meanings[$0].isIn(.sides) }) { return true }
     // "Pneumopathie probable du lobe inférieur".
-    return passage.grammar.contains(.adjectivesFollow) && words.count == 1
+    return words.count == 1 && meanings[words.lowerBound].isIn(.followsItsNoun)
+      && words.lowerBound > start && !meanings[words.lowerBound - 1].isIn(.fillers)
       && !passage.gaps[words.lowerBound].contains(.comma)
       && hasFinding(from: start, to: words.lowerBound)
       && !rest.contains { meanings[$0].isFinding }
@@ -185,7 +189,7 @@ private struct ClauseScanner {
   /// Suspects both findings of "atelectasis or pneumonia".
   private mutating func suspectAlternatives(_ at: Int) {
     let before = (start..<at).suffix(3).last { passage.meanings[$0].isFinding }
-    guard let before, !hasComma(in: before + 1..<at),
+    guard let before, !hasNegativeForm, !hasComma(in: before + 1..<at),
       before == at - 1 || hasFinding(from: at + 1, to: min(end, at + 5))
     else { return }
     doubted.insert(before)

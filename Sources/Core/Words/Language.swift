@@ -17,11 +17,16 @@ final class Language {
     fileprivate var sections: UInt64 = 0
     fileprivate(set) var isFinding = false
     fileprivate(set) var isKnown = false
+    /// Whether the word only names a place or a manner, as "lung" and "again" do.
+    fileprivate(set) var statesNothing = false
     /// Whether the word ends like a technical term, so that it is no denial of another language.
     fileprivate(set) var isTechnical = false
 
     /// Creates the meaning of a word. A word with an empty stem is ignored.
-    init(stem: String) { self.stem = stem }
+    init(stem: String) {
+      self.stem = stem
+      isKnown = stem.isEmpty
+    }
 
     func isIn(_ section: Section) -> Bool { sections & section.bit != 0 }
 
@@ -46,6 +51,7 @@ final class Language {
   private var phrases: [String: [WordLists.Entry]] = [:]
   private var synonyms: [String: [Synonym]] = [:]
   private var findings: Set<String> = []
+  private var emptyStems: Set<String> = []
   private var vocabulary: Set<String> = []
 
   /// The least number of letters in the last part of a compound. A shorter ending is a known word
@@ -67,6 +73,7 @@ final class Language {
     for entry in entries where ![.grammar, .spellings, .endings].contains(entry.section) {
       vocabulary.formUnion(entry.words.map(stem))
       if entry.section == .findings { findings.formUnion(entry.words.suffix(1).map(stem)) }
+      if entry.section == .statesNothing { emptyStems.formUnion(entry.words.map(stem)) }
       if !entry.section.hasNames { phrases[entry.words[0], default: []].append(entry) }
     }
     phrases = phrases.mapValues { $0.sorted { $0.words.count > $1.words.count } }
@@ -94,6 +101,7 @@ final class Language {
     let parts = grammar.contains(.compounds) ? parts(of: word) : []
     meaning.isFinding = findings.contains(meaning.stem) || !parts.isEmpty
     meaning.isKnown = meaning.isFinding || vocabulary.contains(meaning.stem)
+    meaning.statesNothing = emptyStems.contains(meaning.stem)
     meaning.isTechnical =
       word.utf8.count >= Self.shortestTerm
       && endings.contains { word.utf8.reversed().starts(with: $0.utf8.reversed()) }

@@ -65,7 +65,7 @@ struct LanguageRecognition {
 
   private func isWritten(in passage: Passage, known: Int, isBuiltIn: Bool) -> Bool {
     let words = zip(passage.words, passage.meanings).filter { !$0.0.hasDigit }
-    let unknown = words.filter { !$1.isKnown && !$1.stem.isEmpty }
+    let unknown = words.filter { !$1.isKnown }
     let foreign = isBuiltIn ? unknown.count { foreignWords.contains($0.0.text) } : 0
     // Lists of Latin letters know nothing about the words of another script.
     let isLatin = words.allSatisfy { !$1.isKnown || $0.text.utf8.first ?? 0 < 0x80 }
@@ -73,13 +73,15 @@ struct LanguageRecognition {
     // Any of these words could be a denial in a language without lists.
     let doubtful = unknown.count { !$1.isTechnical && $0.text.utf8.count > 1 }
     if doubtful + foreign + otherScript == 0 { return !passage.words.isEmpty }
+    // Words of one or two letters are known by chance.
+    let short = isBuiltIn ? words.count { $1.isKnown && $0.text.utf8.count <= 2 } : 0
     // Medical terms are the same in many languages, so they prove none.
     let telltale = words.count { word, meaning in
       meaning.isKnown && !meaning.isFinding && word.text.utf8.count > 2
         && !sharedWords.contains(word.text)
     }
     return known > Self.knownForEachForeign * (foreign + otherScript)
-      && known * Self.wordsForEachKnown >= known + unknown.count
+      && (known - short) * Self.wordsForEachKnown >= known - short + unknown.count
       && (!isBuiltIn || telltale >= min(doubtful, Self.telltaleWords))
   }
 }

@@ -73,6 +73,10 @@ struct Sentences {
     guard let found = passage.phrase(at: start, before: count, in: Self.headings) else {
       return nil
     }
+    // "Differential diagnosis:" begins no section.
+    if start > 0, passage.phrase(at: start - 1, before: count, in: [.supposes])?.end == found.end {
+      return nil
+    }
     let after = passage.gaps[found.end]
     if after.contains(.colon) { return found }
     if after.contains(.line), start == 0 || passage.gaps[start].contains(.line) { return found }

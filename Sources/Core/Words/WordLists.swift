@@ -16,6 +16,7 @@ public struct WordLists: Sendable {
     case endsClause, beginsStatement, sides, prefixes, supposes, qualifiers, and, or, fillers
     case findings, common, synonyms, includes
     case supposesPreceding, alternatives, recalls, presupposes, slight, normal, endings, shared
+    case followsItsNoun, statesNothing
 
     /// The name of the section as a file writes it, such as "denies following".
     var title: String {
@@ -28,7 +29,6 @@ public struct WordLists: Sendable {
   enum Grammar: String, CaseIterable {
     case compounds
     case commasEndClauses = "commas end clauses"
-    case adjectivesFollow = "adjectives follow"
   }
 
   struct Entry {

@@ -1,11 +1,11 @@
 import Base
 import DeepHash
+import Foundation
 import SentenceModel
 import TestScheduling
 import Testing
 
-/// A tiny model with arbitrary weights. `make check WHAT=search` compares the real one with its
-/// reference library.
+/// A tiny model with arbitrary weights. The real one is tested if SFMEDIR_SENTENCE_MODEL names it.
 @Suite(.computes) struct SentenceModelTests {
   private static let width = 16
 
@@ -61,6 +61,25 @@ import Testing
       #expect(model.vectors(of: [text])[0].similarity(to: vector) > 0.9999)
     }
     #expect(together[0].similarity(to: together[1]) < 0.999)
+  }
+
+  private static let realModel = ProcessInfo.processInfo.environment["SFMEDIR_SENTENCE_MODEL"]
+
+  /// The similarities are those of transformers 5.17 with the published weights and tokenizer.
+  @Test(.enabled(if: realModel?.hasPrefix("/") == true))
+  func theRealModelAgreesWithItsReferenceLibrary() throws {
+    let vectors = try SentenceModel(path: #require(Self.realModel)).vectors(of: [
+      "big heart", "the heart is enlarged", "Große Pleuraergüsse beidseits",
+      "épanchement pleural gauche", "右肺上叶见结节 𓀀, 1.5 cm",
+    ])
+    let expected: [[Float]] = [
+      [0.7474, 0.3919, 0.3589, 0.3371], [0.1907, 0.266, 0.3616], [0.592, 0.374], [0.4725],
+    ]
+    for (first, row) in expected.enumerated() {
+      for (other, similarity) in zip(vectors[(first + 1)...], row) {
+        #expect(abs(vectors[first].similarity(to: other) - similarity) < 0.004)
+      }
+    }
   }
 
   @Test func aDamagedFileIsRefused() throws {

@@ -32,9 +32,7 @@ def test_a_reader_uses_words_groups_examples_and_boxes(data, lab, chromium, opti
         page.screenshot(path=options.out / f"search-{name}.png")
 
     look("words", "library?text=pneumothorax")
-    assert sorted(page.locator(".card q").all_inner_texts()) == [
-        "Pas de pneumothorax", "Small left pneumothorax"]
-    expect(page.locator(".literal")).to_have_count(1)
+    assert page.locator(".card q").all_inner_texts() == ["Small left pneumothorax"]
 
     look("groups", f"search?id={query}")
     shown = results[results["query"] == query]

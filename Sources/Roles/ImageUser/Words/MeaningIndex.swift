@@ -47,7 +47,7 @@ actor MeaningIndex {
   private var scans = (begun: 0, applied: 0)
 
   /// The least similarity of a related clause. It was chosen on the train part of the reports.
-  static let leastSimilarity: Float = 0.55
+  private static let leastSimilarity: Float = 0.5
   private static let maximumSeries = 200_000
   private static let maximumClauses = 250_000
   /// The most clauses of the reports of one series.
@@ -160,29 +160,32 @@ actor MeaningIndex {
   func related(to condition: Condition, in index: CatalogueIndex, limit: Int) async throws -> Answer
   {
     guard let query = try await index.meaningQuery(for: condition) else { return Answer() }
-    var measures: [Measure] = []
-    for finding in query.findings {
-      let vectors = await blocking { [model] in model.vectors(of: finding.wordings.map(\.text)) }
-      measures.append(Measure(finding: finding, vectors: vectors))
+    let vectors = await blocking { [model] in
+      query.findings.map { model.vectors(of: $0.wordings.map(\.text)) }
     }
     var answer = Answer(unembedded: query.candidates.count)
-    var proposals: [(number: UInt32, similarity: Float)] = []
+    var candidates: [(number: UInt32, keys: [Key])] = []
     for one in index === scannedIndex ? reports : [] {
       let numbers = one.series.filter(query.candidates.contains)
       guard let keys = one.keys, let number = numbers.first else { continue }
       answer.unembedded -= numbers.count
-      var least = Float.infinity
-      for at in measures.indices where !measures[at].finding.matches.contains(number) {
-        let best = keys.map { measures[at].similarity(of: $0, in: clauses) }.max()
-        least = min(least, best ?? -1)
-      }
-      if least >= Self.leastSimilarity, least.isFinite { proposals.append((number, least)) }
+      candidates.append((number, keys))
     }
-    proposals.sort { $0.similarity > $1.similarity }
+    let keys = Set(candidates.lazy.flatMap(\.keys))
+    let measures = zip(query.findings, vectors).map {
+      Measure(of: $0, vectors: $1, among: keys, clauses)
+    }
+    // The finding with the least similar clause decides. A clause that is too different has no score.
+    let proposals = candidates.compactMap { number, keys -> (number: UInt32, score: Float)? in
+      let scores = measures.filter { !$0.matches.contains(number) }.map { measure in
+        keys.compactMap { measure.scores[$0] }.max()
+      }
+      return scores.contains(nil) ? nil : scores.compactMap { $0 }.min().map { (number, $0) }
+    }.sorted { $0.score > $1.score }
     for proposal in proposals.prefix(Self.checksForEachRow * limit) where answer.rows.count < limit
     {
       guard let found = try await index.candidate(proposal.number, for: condition),
-        let row = quoting(found.affirmations, in: found.row, by: &measures)
+        let row = quoting(found.affirmations, in: found.row, by: measures)
       else { continue }
       answer.rows.append(row)
     }
@@ -191,17 +194,15 @@ actor MeaningIndex {
 
   /// Puts the most similar clause for each finding before the quotations of a row. Returns nil if a
   /// finding has none, because the report has changed.
-  private func quoting(
-    _ affirmations: [Affirmation], in row: SeriesRow, by measures: inout [Measure]
-  ) -> SeriesRow? {
+  private func quoting(_ affirmations: [Affirmation], in row: SeriesRow, by measures: [Measure])
+    -> SeriesRow?
+  {
     var row = row
-    for at in measures.indices.reversed() where !measures[at].finding.matches.contains(row.number) {
-      let rated = affirmations.map {
-        (clause: $0.clause, similarity: measures[at].similarity(of: Self.key(of: $0), in: clauses))
+    for measure in measures.reversed() where !measure.matches.contains(row.number) {
+      let rated = affirmations.compactMap { found in
+        measure.scores[Self.key(of: found)].map { (clause: found.clause, score: $0) }
       }
-      guard let best = rated.max(by: { $0.similarity < $1.similarity }),
-        best.similarity >= Self.leastSimilarity
-      else { return nil }
+      guard let best = rated.max(by: { $0.score < $1.score }) else { return nil }
       if row.entry.clauses.contains(best.clause) { continue }
       row.entry.clauses.insert(best.clause, at: 0)
       row.entry.clauseVerdicts.insert(Verdict.affirmed.rawValue, at: 0)
@@ -209,23 +210,38 @@ actor MeaningIndex {
     return row
   }
 
-  /// Compares clauses with one finding of a search, each clause once.
+  /// The clauses that are related to one finding of a search.
   private struct Measure {
-    let finding: MeaningQuery.Finding
-    /// The vector of each wording of the finding.
-    let vectors: [SentenceVector]
-    var known: [Key: Float] = [:]
+    /// The series that have the finding in the searched words, and need no related clause.
+    let matches: SeriesSet
+    var scores: [Key: Float] = [:]
 
-    mutating func similarity(of key: Key, in clauses: [Key: Clause]) -> Float {
-      if let value = known[key] { return value }
-      guard let clause = clauses[key] else { return -1 }
-      var best: Float = -1
-      for (wording, vector) in zip(finding.wordings, vectors)
-      where !wording.sides.contradicts(clause.sides) {
-        best = max(best, vector.similarity(to: clause.vector))
+    /// The number of most similar clauses that refine a search (Rocchio, 1971). They bring the words
+    /// of reports into a search in lay words.
+    private static let examples = 3
+
+    /// - Parameter vectors: one for each wording of the finding.
+    init(
+      of finding: MeaningQuery.Finding, vectors: [SentenceVector], among keys: Set<Key>,
+      _ clauses: [Key: Clause]
+    ) {
+      matches = finding.matches
+      var related: [(key: Key, vector: SentenceVector, similarity: Float)] = []
+      for key in keys {
+        guard let clause = clauses[key] else { continue }
+        var best: Float = -1
+        for (wording, vector) in zip(finding.wordings, vectors)
+        where !wording.sides.contradicts(clause.sides) {
+          best = max(best, vector.similarity(to: clause.vector))
+        }
+        if best >= leastSimilarity { related.append((key, clause.vector, best)) }
       }
-      known[key] = best
-      return best
+      related.sort { ($0.similarity, $0.key) > ($1.similarity, $1.key) }
+      let examples = related.prefix(Self.examples).map(\.vector)
+      for (key, vector, similarity) in related {
+        let sum = examples.reduce(0) { $0 + $1.similarity(to: vector) }
+        scores[key] = similarity + sum / Float(examples.count)
+      }
     }
   }
 }

@@ -16,6 +16,18 @@ const SPECIAL_LABELS = [
 
 export const LITERAL = "The report is in a language without word lists, and may deny the words.";
 
+const VERDICTS = { suspected: "Suspected", denied: "Denied" };
+
+// The quoted clauses of a case. Those that do not affirm the words say so.
+export const quotes = ({ clauses = [], verdicts = [] }) =>
+  clauses.map((clause, at) =>
+    h(
+      "span.quote",
+      VERDICTS[verdicts[at]] && h("em", `${VERDICTS[verdicts[at]]}: `),
+      h("q", { title: clause }, clause),
+    ),
+  );
+
 // A key with several values has a list.
 export const valuesOf = (value) => [value ?? []].flat();
 export const labelText = (value) => valuesOf(value).join(", ");
@@ -127,7 +139,7 @@ export function card(found, href, { title, badge, isInStudy } = {}) {
     h("b", lines[0]),
     found.likeness && h("span.likeness", found.likeness),
     lines.slice(1).map((line) => h("span", line || "\u00a0")),
-    !title && !badge && found.clauses?.map((clause) => h("q", { title: clause }, clause)),
+    !title && !badge && quotes(found),
     found.searched_literally && h("span.literal", { title: LITERAL }, "Searched literally"),
   );
 }

@@ -8,6 +8,7 @@ import {
   labelText,
   otherLabels,
   patientName,
+  quotes,
   studyDate,
   valuesOf,
 } from "/cases.js";
@@ -70,7 +71,7 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
         facts.map(([name, text]) => [h("dt", name), h("dd", text)]),
       ),
       !isHidden && marks.length > 0 && [h("h3", "Marks"), markButtons(marks, viewer)],
-      found.clauses && [h("h3", "Found"), found.clauses.map((clause) => h("p", h("q", clause)))],
+      found.clauses && [h("h3", "Found"), quotes(found).map((quote) => h("p", quote))],
       found.searched_literally && h("p.literal", LITERAL),
       !isHidden &&
         entry &&

@@ -5,6 +5,7 @@ import { ask, button, changed, counted, field, fill, h } from "/dom.js";
 export const FILTERS = {
   find: "Search",
   text: "Words",
+  verdict: "In the report",
   site: "Site",
   label: "Label",
   age: "Age",
@@ -51,7 +52,10 @@ function words(name, value) {
 export class Filters {
   // `onChange(parameters)` navigates. `boxName` is the filter that the box sets.
   constructor(parameters, onChange, boxName = "text") {
-    Object.assign(this, { parameters, onChange, boxName });
+    Object.assign(this, { parameters, boxName });
+    // A verdict needs words.
+    this.onChange = (next) =>
+      onChange(next.has("find") || next.has("text") ? next : changed(next, { verdict: null }));
     const box = h("input", {
       type: "search",
       id: "words",

@@ -1,5 +1,6 @@
 // The studies of the archive, found by names, words and filters. One patient, or one study.
 import { get, pages, session } from "/api.js";
+import { apartLinks, apartSections } from "/apart.js";
 import { patient, patientName } from "/cases.js";
 import { button, changed, counted, failed, fill, h, joined, link, loading, state } from "/dom.js";
 import { pickFiles } from "/drop.js";
@@ -32,6 +33,8 @@ class Library {
     this.total = h("h1");
     this.body = h("div");
     this.end = h("div.more");
+    this.toApart = h("div.row.to-apart");
+    this.apart = h("div");
     const form = (text, table) =>
       button(text, () => this.filters.change({ table, sort: null }), {
         id: `as-${text}`,
@@ -50,8 +53,10 @@ class Library {
       h(
         "section.results",
         h("div.heading", this.total, h("div.group", form("Grid", null), form("Table", true))),
+        this.toApart,
         this.body,
         this.end,
+        this.apart,
       ),
     );
   }
@@ -126,6 +131,8 @@ class Library {
     const hasFilters = this.cases.length > 0 || this.chosen.size > 0;
     fill(this.side, hasFilters && this.filters.groups(page?.counts ?? []));
     if (!page) return;
+    fill(this.toApart, page.apart && apartLinks(page.apart));
+    fill(this.apart, page.apart && apartSections(page.apart, this.parameters));
     const total = (page.total_is_partial ? "More than " : "") + counted(page.total, "case");
     this.total.textContent = total;
     this.selection.total = total.toLowerCase();

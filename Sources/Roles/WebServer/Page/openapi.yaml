@@ -26,6 +26,9 @@ x-shared:
                A researcher's filter that needs reports, names, true ids or true dates is refused."}
     - &find {name: find, in: query, schema: {type: string, minLength: 1},
              description: "As `text`, or the beginnings of names, Patient IDs, accession numbers and words; or a UID."}
+    - &verdict {name: verdict, in: query, schema: {type: array, items: {enum: [affirmed, suspected, unknown]}},
+                description: "What reports must say about the findings of `text` or `find`; by default affirmed.
+                  `unknown` finds the words in languages without word lists."}
     - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
                  description: "All filters must match, each with any one of its values. Commas separate codes."}
     - &plane {name: plane, in: query, schema: *texts, description: "axial, coronal, sagittal or oblique."}
@@ -49,7 +52,7 @@ x-shared:
                    description: "Omit series that no search finds, such as reports and localizers."}
     # The server adds the further attributes as filters.
   selection: &selection
-    [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+    [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
      *patient, *uid, *within, *searchable,
      {name: pseudonymised, in: query, schema: {type: boolean},
       description: "The form for researchers. The field `Left-Out-Files` counts the files without it."},
@@ -122,11 +125,13 @@ paths:
       operationId: listCases
       summary: List cases, the latest studies first
       parameters:
-        [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+        [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable,
          {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50},
           description: "The most cases on one page."},
          {name: counts, in: query, schema: {type: boolean, default: true}, description: A page without counts is faster.},
+         {name: apart, in: query, schema: {type: boolean},
+          description: "Whether the first page of a search by words has `apart`. By default as `counts`."},
          {name: features, in: query, schema: {type: boolean}, description: "Add what searches compare. The limit is then 50."},
          {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
           description: The `next` of the previous page.}]
@@ -147,6 +152,16 @@ paths:
                   uncompared_series: &uncompared
                     {type: integer, description: "The number of cases that may match, but whose attributes have not been
                       read yet. Absent means 0."}
+                  apart:
+                    type: object
+                    description: What a search by words has found besides its matches. It meets no filter.
+                    required: [cases, suspected, unknown, has_sentence_model, unembedded]
+                    properties:
+                      cases: {<<: *cases, description: "At most ten for each `reason`."}
+                      suspected: {type: integer, description: The number of cases that match only with suspicions.}
+                      unknown: {type: integer, description: The number of cases with the words in a language without lists.}
+                      has_sentence_model: {type: boolean, description: Whether related clauses can be found.}
+                      unembedded: {type: integer, description: The number of cases that were not compared by meaning.}
                   total_is_partial: {type: boolean, description: "Only the latest 50,000 were counted."}
                   counts:
                     type: array
@@ -240,7 +255,7 @@ paths:
         The body is one file, or JSON of at most 6 MiB. The parameters apply to all queries. One
         request can have 2,000 results. Each result is a series at its most similar slice.
       parameters:
-        [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+        [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable, *frame,
          {name: k, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 10},
           description: "The most results for each query."},
@@ -1021,6 +1036,8 @@ components:
         labels: *label_values
         report: {type: string, description: Not in results and lists.}
         clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
+        verdicts: {type: array, items: {enum: [affirmed, suspected, denied, unknown]}, description: One for each of `clauses`.}
+        reason: {enum: [suspected, unknown, related], description: "Only in `apart`: why the case is no match."}
         searched_literally: {type: boolean, description: "A report is in a language without word lists, and may deny `text`."}
     ReviewBox:
       type: object

@@ -1,7 +1,16 @@
 // Studies with their series: as a grid, as a table, and one below the other with their reports.
 // A study is the list of its cases.
 import { request, session } from "/api.js";
-import { ageAndSex, card, description, diagnosis, kind, patient, studyDate } from "/cases.js";
+import {
+  ageAndSex,
+  card,
+  description,
+  diagnosis,
+  kind,
+  patient,
+  quotes,
+  studyDate,
+} from "/cases.js";
 import { button, h, joined, link, table } from "/dom.js";
 import { moveButton } from "/patients.js";
 
@@ -30,8 +39,8 @@ const COLUMNS = {
 };
 
 function excerpt(study) {
-  const clauses = distinct(study, ({ clauses }) => clauses?.join(" … "));
-  return h("p.excerpt", clauses.length ? h("q", clauses[0]) : reports(study)[0]);
+  const quoting = study.find(({ clauses }) => clauses);
+  return h("p.excerpt", quoting ? quotes(quoting).map((one) => [one, " "]) : reports(study)[0]);
 }
 
 export function studiesOf(cases) {
