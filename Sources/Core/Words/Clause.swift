@@ -24,6 +24,10 @@ struct Clause {
     var scanner = ClauseScanner(
       passage: passage, end: sentence.upperBound, start: sentence.lowerBound)
     var at = sentence.lowerBound
+    if at < sentence.upperBound {
+      scanner.isPast = passage.phrase(at: at, before: scanner.end, in: [.opensThePast]) != nil
+      if scanner.isPast || passage.gaps[at].contains(.doubt) { scanner.suspicion = at }
+    }
     while at < sentence.upperBound { at = scanner.read(at) }
     scanner.finish(at: at)
     return scanner.clauses
@@ -40,6 +44,8 @@ private struct ClauseScanner {
   /// The words of the present clause in the scope of a suspicion.
   var doubted: Set<Int> = []
   var hasDenial = false
+  /// Whether the sentence tells of an earlier study, so that each of its clauses is a suspicion.
+  var isPast = false
   /// Whether the clause has words such as "no change in", after which "or" offers no alternatives.
   var hasNegativeForm = false
   /// The position of the word with which the present suspicion begins, or nil outside a suspicion.
@@ -62,6 +68,10 @@ private struct ClauseScanner {
     if let suspicion, passage.gaps[at].contains(.closingBracket), followsBracket(suspicion) {
       self.suspicion = nil
     }
+    if isPast, passage.gaps[at].contains(.comma), passage.meanings[at].isIn(.presupposes) {
+      isPast = false
+      finish(at: at)
+    }
     if at > start, beginsStatement(at) || leavesSuspicion(at) { finish(at: at) }
     if deniesField(at) {
       stated = []
@@ -79,6 +89,11 @@ private struct ClauseScanner {
     guard let (section, next) = trigger else {
       if denial == nil, passage.meanings[at].isIn(.alternatives) { suspectAlternatives(at) }
       state(at..<at + 1)
+      if passage.meanings[at].isSuspicion { doubted.insert(at) }
+      if passage.gaps[at + 1].contains(.minus) {
+        denyPreceding(at + 1)
+        finish(at: at + 1)
+      }
       return at + 1
     }
     switch section {
@@ -86,6 +101,10 @@ private struct ClauseScanner {
       // "If there is" and "nor is there" continue their denial.
       if denial != at - 1, !doubted.contains(at - 1), !passage.gaps[at].contains(.colon) {
         finish(at: at)
+      }
+      if isPast, next == at + 1 {
+        isPast = false
+        suspicion = nil
       }
     case .endsDenial:
       if denial != nil || suspicion != nil && hasFinding(from: suspicion ?? at, to: at) {
@@ -98,11 +117,7 @@ private struct ClauseScanner {
       denial = at
     case .supposes, .supposesPreceding: suspect(by: at..<next, section)
     case .recalls:
-      if passage.meanings[next..<end].prefix(5).prefix(while: { !$0.isIn(.presupposes) })
-        .contains(where: \.isFinding), !hasComma(in: next..<min(end, next + 3))
-      {
-        suspicion = suspicion ?? at
-      }
+      if recallsFinding(from: next) { suspicion = suspicion ?? at }
       state(at..<next)
     default: hasNegativeForm = true
     }
@@ -130,7 +145,7 @@ private struct ClauseScanner {
     start = next
     stated = []
     doubted = []
-    suspicion = nil
+    suspicion = isPast ? next : nil
     denial = nil
     hasDenial = false
     hasNegativeForm = false
@@ -146,7 +161,7 @@ private struct ClauseScanner {
   /// Returns where the words begin to which a following "not seen" or "not excluded" refers: at the
   /// last comma, or before a whole enumeration.
   private func startOfSubject(before at: Int) -> Int {
-    let comma = (start...at).last { passage.gaps[$0].contains(.comma) } ?? start
+    let comma = (start..<at).last { passage.gaps[$0].contains(.comma) } ?? start
     if let subject = ownSubject(in: comma..<at) { return subject }
     let hasSubject = (comma..<at).contains { !passage.meanings[$0].isIn(.qualifiers) }
     let item = passage.meanings[comma..<at]
@@ -161,7 +176,10 @@ private struct ClauseScanner {
     guard denial == nil else { return }
     let at = words.lowerBound
     if suspicion == nil, section == .supposesPreceding || refersBack(words) {
-      doubted.formUnion(startOfSubject(before: at)..<at)
+      let first = startOfSubject(before: at)
+      // In "cardiomegaly with pneumonia not excluded", only the last finding is in doubt.
+      let with = (first..<at).suffix(Self.reach).last { passage.meanings[$0].isIn(.with) }
+      doubted.formUnion((with.flatMap { hasFinding(from: $0, to: at) ? $0 : nil } ?? first)..<at)
     }
     suspicion = suspicion ?? at
     state(words)
@@ -184,6 +202,15 @@ private struct ClauseScanner {
       && !passage.gaps[words.lowerBound].contains(.comma)
       && hasFinding(from: start, to: words.lowerBound)
       && !rest.contains { meanings[$0].isFinding }
+  }
+
+  /// Whether words such as "history of" concern a finding, and not an operation or a disease that
+  /// another finding follows.
+  private func recallsFinding(from next: Int) -> Bool {
+    (next..<end).prefix(5).prefix {
+      !passage.meanings[$0].isIn(.with) && !passage.meanings[$0].isIn(.presupposes)
+        && !passage.gaps[$0].contains(.comma)
+    }.contains { passage.meanings[$0].isFinding }
   }
 
   /// Suspects both findings of "atelectasis or pneumonia".
@@ -217,8 +244,10 @@ private struct ClauseScanner {
   /// denial does not reach the finding before it.
   private func ownSubject(in words: Range<Int>) -> Int? {
     let meanings = passage.meanings
-    guard let and = words.dropLast().last(where: { meanings[$0].isIn(.and) }),
-      meanings[and + 1].isIn(.fillers), meanings[words.upperBound - 1].isIn(.fillers),
+    guard
+      let and = words.dropLast().last(where: { meanings[$0].isIn(.and) || meanings[$0].isIn(.with) }
+      ),
+      meanings[and + 1].isIn(.fillers), !meanings[and + 1].isIn(.presupposes),
       meanings[words.lowerBound..<and].contains(where: \.isFinding),
       !meanings[and..<words.upperBound].contains(where: \.isFinding),
       !passage.content(of: and + 1..<words.upperBound).isEmpty
@@ -246,6 +275,7 @@ private struct ClauseScanner {
     {
       return true
     }
+    if denial != nil, hasComma, hasOwnSuspicion(at), !continuesEnumeration(at) { return true }
     if hasComma, passage.grammar.contains(.commasEndClauses) {
       return !continuesEnumeration(at) && !continuesDenial(at)
     }
@@ -253,6 +283,12 @@ private struct ClauseScanner {
     if denial == nil, passage.phrase(at: at, before: end, in: Self.triggers)?.section == .supposes {
       return stated.suffix(Self.reach).contains { meanings[$0].isFinding }
         && meanings[at..<end].prefix(Self.reach).contains(where: \.isFinding)
+    }
+    // "Pas d'épanchement, pneumothorax droit".
+    if denial != nil, hasComma, meanings[at].isFinding, !continuesEnumeration(at),
+      meanings[at..<end].prefix(3).contains(where: { $0.isIn(.sides) })
+    {
+      return true
     }
     guard meanings[at].isIn(.beginsStatement) else { return false }
     if denial != nil {
@@ -269,6 +305,18 @@ private struct ClauseScanner {
       hasComma && meanings[at].isIn(.sides)
       && stated.suffix(Self.reach).contains { meanings[$0].isIn(.sides) }
     return meanings[before].isFinding && (isAnother || changesSide)
+  }
+
+  /// Whether the words up to the next comma are a suspicion, as in "no effusion, possible mass".
+  private func hasOwnSuspicion(_ first: Int) -> Bool {
+    (first..<end).prefix(Self.reach).prefix { $0 == first || !passage.gaps[$0].contains(.comma) }
+      .contains { at in
+        guard let found = passage.phrase(at: at, before: end, in: Self.triggers) else {
+          return false
+        }
+        return found.section == .supposesPreceding
+          || found.section == .supposes && (at == first || found.end == end)
+      }
   }
 
   /// Whether a denial continues after a comma, as in "keine frische, dislozierte Fraktur".

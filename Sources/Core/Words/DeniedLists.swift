@@ -66,7 +66,12 @@ struct DeniedLists {
     var last: (start: Int, section: Language.Section, end: Int)?
     for at in start..<end where at >= (last?.end ?? start) {
       if let found = passage.phrase(at: at, before: end, in: Self.denials + Self.suspicions) {
-        last = (at, found.section, found.end)
+        // "No findings suspicious for:" is a denial.
+        if last?.section == .deniesFollowing, found.section == .supposes {
+          last?.end = found.end
+        } else {
+          last = (at, found.section, found.end)
+        }
       }
     }
     guard let denial = last, denial.section != .deniesNothing else { return nil }
@@ -170,14 +175,22 @@ struct DeniedLists {
     let isColumn = hasSemicolons && beginsLine(first)
     var items: [Item] = []
     var end = opening.upperBound
+    var hasStrayed = false
     while end < count, followsItem(end, inListFrom: first, hasSemicolons: hasSemicolons),
-      let item = shortSentence(at: end), isPunctuatedItem(item),
+      let item = shortSentence(at: end),
       hasSemicolons || passage.gaps[item.upperBound].contains(.period)
     {
-      // A word that no list knows may affirm the finding, and a period may have ended the list.
-      let isKnown = item.allSatisfy { passage.meanings[$0].isKnown || passage.words[$0].hasDigit }
+      if !isPunctuatedItem(item) {
+        guard passage.gaps[item.upperBound].contains(.semicolon), !asserts(item) else { break }
+        hasStrayed = true
+      }
+      // An unknown word after a finding may affirm it, and a period may have ended the list.
+      let isKnown = item.allSatisfy {
+        passage.meanings[$0].isKnown || passage.words[$0].hasDigit
+          || passage.meanings[$0].isTechnical && passage.meanings[item.upperBound - 1].isFinding
+      }
       let isSure = isBareName(item) || hasSemicolons && isKnown || isColumn && beginsLine(end)
-      items.append(Item(words: item, isDoubtful: !isSure || isHedged(item)))
+      items.append(Item(words: item, isDoubtful: hasStrayed || !isSure || isHedged(item)))
       end = item.upperBound
     }
     return standsAlone && !items.isEmpty ? [Item(words: opening)] + items : items
@@ -226,13 +239,13 @@ struct DeniedLists {
     return head.synonyms.contains { $0.stems == stems }
   }
 
-  /// Whether words state something of their own, as "residual effusion" and "but a mass" do.
+  /// Whether words state something of their own, as "stable effusion" and "but a mass" do.
   private func asserts(_ words: Range<Int>) -> Bool {
     passage.meanings[words].contains { $0.isIn(.presupposes) || $0.isIn(.normal) }
       || passage.phrase(at: words.lowerBound, before: words.upperBound, in: [.endsClause]) != nil
   }
 
-  /// Whether words have a suspicion, or a size that reports seldom deny, such as "minimal".
+  /// Whether words have a suspicion, or a word that reports seldom deny, such as "minimal".
   private func isHedged(_ words: Range<Int>) -> Bool {
     words.contains {
       passage.phrase(at: $0, before: words.upperBound, in: Self.suspicions + [.slight]) != nil

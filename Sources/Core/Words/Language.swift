@@ -19,6 +19,8 @@ final class Language {
     fileprivate(set) var isKnown = false
     /// Whether the word only names a place or a manner, as "lung" and "again" do.
     fileprivate(set) var statesNothing = false
+    /// Whether the word suspects its own first part, as "metastasenverdächtig" does.
+    fileprivate(set) var isSuspicion = false
     /// Whether the word ends like a technical term, so that it is no denial of another language.
     fileprivate(set) var isTechnical = false
 
@@ -48,6 +50,7 @@ final class Language {
   private let stemmer: OpaquePointer?
   private let spellings: [WordLists.Entry]
   private let endings: [String]
+  private let suspicionsInWords: [String]
   private var phrases: [String: [WordLists.Entry]] = [:]
   private var synonyms: [String: [Synonym]] = [:]
   private var findings: Set<String> = []
@@ -70,6 +73,7 @@ final class Language {
       entries.filter { $0.section == .grammar }
         .compactMap { WordLists.Grammar(rawValue: $0.words.joined(separator: " ")) })
     endings = entries.filter { $0.section == .endings }.flatMap(\.words)
+    suspicionsInWords = entries.filter { $0.section == .supposesInAWord }.flatMap(\.words)
     for entry in entries where ![.grammar, .spellings, .endings].contains(entry.section) {
       vocabulary.formUnion(entry.words.map(stem))
       if entry.section == .findings { findings.formUnion(entry.words.suffix(1).map(stem)) }
@@ -93,6 +97,14 @@ final class Language {
 
   func meaning(of word: String) -> Meaning {
     let meaning = Meaning(stem: stem(word))
+    for part in suspicionsInWords where word.utf8.count >= part.utf8.count + Self.shortestPart {
+      guard let cut = word.dropFirst(Self.shortestPart).firstRange(of: part) else { continue }
+      let subject = self.meaning(of: String(word[..<cut.lowerBound]))
+      meaning.parts = [subject] + subject.parts
+      meaning.isSuspicion = true
+      meaning.isKnown = true
+      return meaning
+    }
     meaning.phrases = phrases[word] ?? []
     for entry in meaning.phrases where entry.words.count == 1 {
       meaning.sections |= entry.section.bit

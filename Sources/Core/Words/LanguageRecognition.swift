@@ -9,7 +9,7 @@ struct LanguageRecognition {
   /// words.
   private static let wordsForEachKnown = 6
   private static let knownForEachForeign = 4
-  /// The number of words that must belong to a language alone, if as many others are unknown.
+  /// One word of a language alone must stand against each two unknown words, up to this number.
   private static let telltaleWords = 2
   /// The most words of a text for which two languages are compared by their clauses.
   private static let shortTextWords = 24
@@ -75,13 +75,13 @@ struct LanguageRecognition {
     if doubtful + foreign + otherScript == 0 { return !passage.words.isEmpty }
     // Words of one or two letters are known by chance.
     let short = isBuiltIn ? words.count { $1.isKnown && $0.text.utf8.count <= 2 } : 0
-    // Medical terms are the same in many languages, so they prove none.
+    // Most findings have the same name in many languages, so they prove none.
     let telltale = words.count { word, meaning in
-      meaning.isKnown && !meaning.isFinding && word.text.utf8.count > 2
+      meaning.isKnown && (!meaning.isFinding || meaning.isIn(.common)) && word.text.utf8.count > 2
         && !sharedWords.contains(word.text)
     }
     return known > Self.knownForEachForeign * (foreign + otherScript)
       && (known - short) * Self.wordsForEachKnown >= known - short + unknown.count
-      && (!isBuiltIn || telltale >= min(doubtful, Self.telltaleWords))
+      && (!isBuiltIn || telltale >= min((doubtful + 1) / 2, Self.telltaleWords))
   }
 }

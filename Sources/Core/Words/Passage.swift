@@ -15,6 +15,10 @@ struct Passage {
     static let closingBracket = Gap(rawValue: 128)
     static let question = Gap(rawValue: 256)
     static let semicolon = Gap(rawValue: 512)
+    /// A question mark that belongs to the next word, as in "?pneumonia".
+    static let doubt = Gap(rawValue: 1024)
+    /// The sign "(-)", which denies the word before it.
+    static let minus = Gap(rawValue: 2048)
   }
 
   let bytes: [UInt8]
@@ -117,12 +121,17 @@ extension Passage.Gap {
   fileprivate init(between bytes: ArraySlice<UInt8>) {
     self = bytes.count == 1 && bytes.first == 0x20 ? .space : []
     guard isEmpty else { return }
-    for character in String(decoding: bytes, as: UTF8.self) {
+    let text = String(decoding: bytes, as: UTF8.self)
+    if bytes.drop(while: { $0 == 0x20 }).starts(with: "(-)".utf8) { insert(.minus) }
+    for character in text {
       switch character {
       case ",", "，", "、", "،": insert(.comma)
       case ":", "：": insert(.colon)
       case ".": insert(.period)
-      case "?" where isEmpty: formUnion([.stop, .question])
+      // French puts a space before a question mark.
+      case "?" where bytes.startIndex > 0 && (isEmpty || self == .space && text.last != "?"):
+        formUnion([.stop, .question])
+      case "?" where !contains(.question): formUnion([.stop, .doubt])
       case ";", "；": formUnion([.stop, .semicolon])
       case "?", "!", "。", "？", "！", "।", "•", "|": insert(.stop)
       case "-" where contains(.line), "*" where contains(.line): insert(.stop)

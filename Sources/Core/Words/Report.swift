@@ -33,6 +33,10 @@ struct Report {
       }
       return Clause.all(in: sentence, of: passage).map { found in
         var clause = found
+        // "Pacemaker: not seen. Small effusion."
+        if clause.range.overlaps(field), !clause.affirmed.contains(field.lowerBound) {
+          field = 0..<0
+        }
         if !clause.range.overlaps(field), !(clause.affirmed + clause.suspected).isEmpty {
           clause.affirmed = Array(field) + clause.affirmed
         }

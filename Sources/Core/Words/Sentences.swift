@@ -25,7 +25,7 @@ struct Sentences {
   /// A sentence or a part of one.
   struct Piece {
     let range: Range<Int>
-    /// The verdict of the list whose items the piece has, or nil outside such a list.
+    /// The verdict of all its words if the piece is a question or items of a list; otherwise nil.
     let verdict: Verdict?
   }
 
@@ -34,8 +34,12 @@ struct Sentences {
   func stating() -> [Piece] {
     let sentences = all()
     let starts = Set(sentences.map(\.lowerBound))
-    let listed = DeniedLists(passage: passage, sentenceStarts: starts).verdicts()
+    var listed = DeniedLists(passage: passage, sentenceStarts: starts).verdicts()
     return aboutFindings(sentences).flatMap { sentence in
+      if passage.gaps[sentence.upperBound].contains(.question) {
+        let asked = sentence.last { passage.gaps[$0].contains(.comma) } ?? sentence.lowerBound
+        for at in asked..<sentence.upperBound { listed[at] = .suspected }
+      }
       let cuts = listed.isEmpty ? [] : sentence.dropFirst().filter { listed[$0] != listed[$0 - 1] }
       return zip([sentence.lowerBound] + cuts, cuts + [sentence.upperBound]).map {
         Piece(range: $0..<$1, verdict: listed[$0])
@@ -56,7 +60,11 @@ struct Sentences {
       }
       if rest.isEmpty { return nil }
       guard let section = skipped else {
-        return passage.gaps[sentence.upperBound].contains(.question) ? nil : rest
+        let next = sentence.upperBound
+        guard passage.gaps[next].contains(.question), next < count else { return rest }
+        // A question is a suspicion if it stands among the findings, and gets no answer.
+        let isAnswered = passage.meanings[next].isIn(.deniesAtTheEnd)
+        return firstFindings?.lowerBound ?? count < next && !isAnswered ? rest : nil
       }
       // Findings may follow without a heading, and must not be lost.
       let continues =

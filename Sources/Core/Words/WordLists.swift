@@ -16,7 +16,7 @@ public struct WordLists: Sendable {
     case endsClause, beginsStatement, sides, prefixes, supposes, qualifiers, and, or, fillers
     case findings, common, synonyms, includes
     case supposesPreceding, alternatives, recalls, presupposes, slight, normal, endings, shared
-    case followsItsNoun, statesNothing
+    case followsItsNoun, statesNothing, opensThePast, supposesInAWord, with
 
     /// The name of the section as a file writes it, such as "denies following".
     var title: String {

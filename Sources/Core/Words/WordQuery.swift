@@ -31,6 +31,7 @@ public struct WordQuery {
   private var otherSide: Int?
 
   private static let suspicions: [Language.Section] = [.supposes, .supposesPreceding]
+  private static let operators = suspicions + [.excludes, .and, .or, .endsClause]
   private static let quotationMarks = Set("\"“”„«»「」")
   /// The largest number of words at the start or the end of a finding that may come from a
   /// description instead of a report.
@@ -91,6 +92,9 @@ public struct WordQuery {
 
   /// Adds the condition that a series has the findings of a text, or else its ``Beginnings``.
   private mutating func add(find text: String, _ reader: WordReader) {
+    if Self.isName(text, reader), let beginnings = Beginnings.query(text, reader, admitting: []) {
+      return requirements.append(Requirement(alternatives: [beginnings]))
+    }
     let findings = WordQuery(text, reader, admitting: verdicts)
     excluded += findings.excluded
     dependsOnDenials = dependsOnDenials || findings.dependsOnDenials
@@ -104,12 +108,23 @@ public struct WordQuery {
     requirements.append(Requirement(alternatives: [.all(findings.required), beginnings]))
   }
 
+  /// Whether a text that begins like a denial is rather a name, as "Sin Minho" is.
+  private static func isName(_ text: String, _ reader: WordReader) -> Bool {
+    let readings = reader.readings(of: text)
+    let words = readings[0].words
+    guard (2...3).contains(words.count), words[0].text.utf8.count <= 3,
+      !readings[0].meanings[0].isKnown, readings.contains(where: { $0.meanings[0].isIn(.excludes) })
+    else { return false }
+    return !readings.contains { $0.meanings.dropFirst().contains { $0.isKnown || $0.isTechnical } }
+  }
+
   /// Adds the conditions of a text without quotation marks.
   ///
   /// - Parameter readings: the text as each language reads it.
   private mutating func read(_ readings: [Passage]) {
     let passage = readings[0]
     let count = passage.words.count
+    let known = readings.map { $0.meanings.count(where: \.isKnown) }
     var start = 0
     var at = 0
     while true {
@@ -119,8 +134,13 @@ public struct WordQuery {
         isExcluding = false
       }
       if at == count { return add(finding: start..<at, readings) }
-      let phrases = readings.compactMap {
-        $0.phrase(at: at, before: count, in: Self.suspicions + [.excludes, .and, .or, .endsClause])
+      let phrases = readings.indices.compactMap { language in
+        let found = readings[language].phrase(at: at, before: count, in: Self.operators)
+        // The French "et" is no operator in "ET tube".
+        let isSure =
+          language == 0 || passage.words[at].text.utf8.count > 2
+          || at > start && known[language] == known.max()
+        return isSure ? found : nil
       }
       // The "not" of "not excluded" is no operator.
       guard let (section, end) = phrases.max(by: { $0.end < $1.end }),
@@ -191,7 +211,10 @@ public struct WordQuery {
     // Descriptions have the stems of all languages, so one reading of the query suffices for them.
     let known = readings.map { passage in range.count { passage.meanings[$0].isKnown } }
     let likeliest = known.indices.first { known[$0] == known.max() }
-    let stemmed = readings.enumerated().flatMap { language, passage in
+    // A language must not drop a word of another one as its filler, such as "LA" or "ET".
+    let meaningful = readings[likeliest ?? 0].content(of: range).count
+    let stemmed = readings.enumerated().filter { $1.content(of: range).count >= meaningful }.flatMap
+    { language, passage in
       [true, false].map { Self.phrases(of: range, in: passage, withSynonyms: $0) }.filter {
         !$0.isEmpty
       }

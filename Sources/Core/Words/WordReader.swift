@@ -193,7 +193,7 @@ public final class WordReader {
   private func parts(of text: String) -> [Report] {
     let readings = readings(of: text)
     var whole = recognition.report(readings)
-    let others = whole.sentences.map(\.range).filter {
+    let others = whole.sentences.filter { $0.verdict == nil }.map(\.range).filter {
       recognition.isForeign($0, in: whole, readings)
     }
     let starts = Set(others.map(\.lowerBound))
@@ -222,7 +222,10 @@ public final class WordReader {
     var denied: Set<Int> = []
     var suspected: Set<Int> = []
     // The value of "her2=negative" denies nothing.
-    for passage in readings where words.count > 1 {
+    let known = readings.map { $0.meanings.count(where: \.isKnown) }
+    // A language that knows only one word may take it for a denial by chance.
+    for (passage, count) in zip(readings, known)
+    where words.count > 1 && count >= min(2, known.max() ?? 0) {
       let clauses = Sentences(passage: passage).all().flatMap { Clause.all(in: $0, of: passage) }
       suspected.formUnion(clauses.flatMap(\.suspected))
       denied.formUnion(

@@ -42,6 +42,11 @@ import Testing
     "Pneumothorax probable à gauche.", "Un pneumothorax ne peut être exclu.",
     "On ne peut pas exclure un pneumothorax.", "No se puede descartar neumotórax.",
     "Probable neumotórax izquierdo.", "Imagen sugestiva de neumotórax.",
+    "Lucency, ?pneumothorax", "Bulla versus cyst vs. pneumothorax.", "Pneumothoraxverdacht.",
+    "On the prior study there was a left effusion and right pneumothorax.",
+    "In der Voruntersuchung Pneumothorax rechts.", "Pneumothorax suspected at the left apex.",
+    "No consolidation, possible pneumothorax.", "No effusion, pneumothorax cannot be excluded.",
+    "Apical lucency, pneumothorax?", "Beurteilung: Pneumothorax? Kontrolle empfohlen.",
   ])
   func aSuspicionIsNeitherAFindingNorItsAbsence(report: String) { expect(.suspected, in: report) }
 
@@ -54,6 +59,12 @@ import Testing
     "Pas de modification du pneumothorax.", "Pneumothorax gauche sans épanchement.",
     "Neumotórax izquierdo sin derrame.", "No hay derrame, pero persiste el neumotórax.",
     "Sin cambios en el neumotórax.", "Loculated pneumothorax", "Pneumothorax persists.",
+    "The pneumothorax is likely old.", "Pneumothorax with pneumonia not excluded.",
+    "The prior study showed a cyst, now a pneumothorax.", "Z. n. Sternotomie mit Pneumothorax.",
+    "Compared with the prior study there is a new pneumothorax.",
+    "Pas d'épanchement, pneumothorax droit.", "Post-ablation pneumothorax.",
+    "No hay derrame, pero sí neumotórax.", "Fractura no desplazada con neumotórax.",
+    "Hay un neumotórax y la vena no se ve.",
   ])
   func aSuspicionOrDenialOfSomethingElseLeavesAFinding(report: String) {
     expect(.affirmed, in: report)
@@ -65,7 +76,8 @@ import Testing
     "Pneumothorax non visible.", "Le pneumothorax a disparu.", "Pneumothorax : non",
     "Aucun signe de pneumothorax.", "Pas de foyer, d'épanchement ou de pneumothorax.",
     "No hay neumotórax.", "No se observa derrame pleural ni neumotórax.", "Neumotórax: no",
-    "Sin signos de neumotórax.", "Se descarta neumotórax.", "El neumotórax ha desaparecido.",
+    "Sin signos de neumotórax.", "Plus de pneumothorax.", "Se descarta neumotórax.",
+    "El neumotórax ha desaparecido.",
     "The heart is normal and the lungs are clear.\n\nPas de pneumothorax.",
   ])
   func frenchAndSpanishDenialsAreUnderstood(report: String) { expect(.denied, in: report) }
@@ -78,6 +90,7 @@ import Testing
     "No evidence of: acute fracture; significant pneumothorax.",
     "No evidence of: small effusion, large mass, pneumothorax.",
     "No evidence of: mass; small effusion; pneumothorax.",
+    "No findings suspicious for:\n- mass\n- left pneumothorax",
     "Kein Nachweis von: Erguss; Pneumothorax rechts.",
     "Kein Nachweis von: Erguss, großer Raumforderung, Pneumothorax links.",
   ])
@@ -87,6 +100,8 @@ import Testing
     "No evidence of: mass; small pneumothorax.", "No evidence of:\nMass\nSmall pneumothorax",
     "No evidence of: mass; possible pneumothorax.", "No evidence of:\nMass.\nLeft pneumothorax.",
     "Kein Nachweis von: Erguss; minimaler Pneumothorax.",
+    "No evidence of: mass; residual pneumothorax.",
+    "No evidence of: mass; big heart; pneumothorax.",
   ])
   func anItemThatMayNotBelongToADeniedListIsSuspected(report: String) {
     expect(.suspected, in: report)
@@ -105,7 +120,13 @@ import Testing
     }
     expect(.affirmed, on: "opacity", in: "Opacity, atelectasis or pneumonia.")
     expect(.affirmed, on: "fracture", in: "Fracture, acute or chronic.")
+  }
+
+  @Test func shortReportsInListedLanguagesAreRead() {
     expect(.unmentioned, in: "Cholecystitis.")
+    expect(.denied, in: "Pneumothorax (-), effusion (+)")
+    expect(.affirmed, on: "tear", in: "Bucket handle tear")
+    expect(.affirmed, on: "fracture", in: "Fracture non déplacée du radius.")
   }
 
   @Test(arguments: [
@@ -114,6 +135,22 @@ import Testing
   ])
   func aSearchCrossesLanguages(text: String, report: String) {
     expect(.affirmed, on: text, in: report)
+  }
+
+  @Test func aWordOfOneLanguageIsNoFillerOrOperatorOfAnother() {
+    expect(.unmentioned, on: "rib fracture", in: "Fracture du col fémoral du côté gauche.")
+    expect(.affirmed, on: "rib fracture", in: "Fracture de la 5e côte gauche.")
+    expect(.unmentioned, on: "ET tube", in: "A chest tube on the left.")
+    expect(.denied, on: "erosion", in: "No evidence of:\n- fracture\n- SI joint erosion")
+    expect(.denied, on: "pacemaker", in: "Pacemaker: not seen. Small effusion.")
+    expect(.affirmed, on: "derrame y cardiomegalia", in: "Effusion. Cardiomegaly.")
+    let found = sharedReader.withLock { reader in
+      let terms = reader.terms(descriptions: ["MR SI joints"], reports: [], names: "Sin^Minho")
+      return [reader.query("SI joints"), reader.query("", find: "sin minho")].map {
+        $0.excluded.isEmpty && $0.required.allSatisfy { $0.matches(terms) }
+      }
+    }
+    #expect(found == [true, true])
   }
 
   @Test func theWeakestPartOfASearchDecides() {

@@ -104,7 +104,7 @@ let sharedReader = Mutex(WordReader(.builtIn))
     "No evidence of:\nMass.\nHeart enlarged.\nPneumothorax.", "No change in: mass; pneumothorax.",
     "No evidence of:\nMass.\nIncreasing pneumothorax.", "- No evidence of: mass;\n- pneumothorax",
     "No evidence of:\nMass.\nImpression:\nPneumothorax.",
-    "No evidence of: mass; residual pneumothorax.", "No evidence of: mass, stable pneumothorax.",
+    "No evidence of: mass; known pneumothorax.", "No evidence of: mass, stable pneumothorax.",
   ])
   func keepsFindingsThatAreNoItemsOfADeniedList(report: String) {
     #expect(finds("pneumothorax", in: report) && !finds("no pneumothorax", in: report))

@@ -68,7 +68,8 @@ def test_each_door_lists_other_wording_apart(lab, model, engine, chromium, optio
     lines = cluster.command("ls", "--text", "winding aorta")
     assert [line["patient"] for line in lines if line["type"] == "series"] == ["match"]
     assert [line["reason"] for line in lines if line["type"] == "apart"] == reasons
-    cluster.command("export", folder / "cohort", "--text", "winding aorta")
+    done = cluster.sfmedir("export", folder / "cohort", "--text", "winding aorta")
+    assert "left out: 2 series" in done.stderr
     assert len(list((folder / "cohort").rglob("*.png"))) == 1
 
     page = hospital.page()

@@ -132,6 +132,7 @@ struct ExportCommand: ClusterCommand {
       for id in ids { whole.append(try await IDCompletion(site, at: .imageUser)(id)) }
       selection = .ids(whole)
     }
+    try await filters.remarkOnApart(at: site, output)
     let progress = ProgressLine(output)
     defer { progress.end() }
     do {

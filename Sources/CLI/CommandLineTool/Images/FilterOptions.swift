@@ -3,6 +3,7 @@ import Cases
 import ClusterClient
 import Messages
 import RPC
+import SiteClient
 import Terminal
 
 /// The filters of `ls`, `query` and `export`: an option for each of ``Filter/all``.
@@ -58,6 +59,21 @@ struct FilterOptions: ParsableArguments, CustomReflectable, Sendable {
     let hasWords = ["text", "find"].contains { values[$0]?.isEmpty == false }
     let cause = "cases without a report are not listed for a finding, nor for its absence; "
     return "no series matches all filters; " + (hasWords ? cause : "") + "leave one filter out"
+  }
+
+  /// Says how many series the words leave out although their reports may have the finding. Only
+  /// `ls` shows these series.
+  func remarkOnApart(at site: Site, _ output: Output) async throws {
+    var filter = try filter()
+    guard filter.verdicts.isEmpty, !(filter.text + filter.find).isEmpty else { return }
+    filter.verdicts = ["suspected", "unknown"]
+    let request = ListSeriesRequest(filter: filter, limit: 1, withCounts: true)
+    // The command itself reports a daemon that fails. One that is too old leaves nothing apart.
+    let counts = try? await site.list(request, showsGaps: true).counts
+    guard let counts, counts.series > 0 else { return }
+    output.remark(
+      "left out: \(counts.series) series whose reports only suspect the words, or are in a language"
+        + " without word lists; --verdict selects them")
   }
 
   func validate() throws { _ = try filter() }

@@ -172,6 +172,7 @@ struct QueryCommand: ClusterCommand {
     if case .stored(.id) = source, let prefix = IDPrefix(query) {
       source = .stored(.id(try await complete(prefix)))
     }
+    try await filters.remarkOnApart(at: user, output)
     var header = QueryImagesHeader(
       count: UInt32(count), withFiles: out != nil, maximumAgeMilliseconds: age.milliseconds,
       byCode: byCode, region: try chosenRegion(), everySeries: everySeries,

@@ -160,9 +160,6 @@ actor MeaningIndex {
   func related(to condition: Condition, in index: CatalogueIndex, limit: Int) async throws -> Answer
   {
     guard let query = try await index.meaningQuery(for: condition) else { return Answer() }
-    let vectors = await blocking { [model] in
-      query.findings.map { model.vectors(of: $0.wordings.map(\.text)) }
-    }
     var answer = Answer(unembedded: query.candidates.count)
     var candidates: [(number: UInt32, keys: [Key])] = []
     for one in index === scannedIndex ? reports : [] {
@@ -171,25 +168,34 @@ actor MeaningIndex {
       answer.unembedded -= numbers.count
       candidates.append((number, keys))
     }
-    let keys = Set(candidates.lazy.flatMap(\.keys))
-    let measures = zip(query.findings, vectors).map {
-      Measure(of: $0, vectors: $1, among: keys, clauses)
-    }
-    // The finding with the least similar clause decides. A clause that is too different has no score.
-    let proposals = candidates.compactMap { number, keys -> (number: UInt32, score: Float)? in
-      let scores = measures.filter { !$0.matches.contains(number) }.map { measure in
-        keys.compactMap { measure.scores[$0] }.max()
+    let (measures, proposals) = await blocking { [model, clauses, candidates] in
+      let keys = Set(candidates.lazy.flatMap(\.keys))
+      let measures = query.findings.map {
+        Measure(of: $0, vectors: model.vectors(of: $0.wordings.map(\.text)), among: keys, clauses)
       }
-      return scores.contains(nil) ? nil : scores.compactMap { $0 }.min().map { (number, $0) }
-    }.sorted { $0.score > $1.score }
+      return (measures, Self.ranked(candidates, by: measures))
+    }
     for proposal in proposals.prefix(Self.checksForEachRow * limit) where answer.rows.count < limit
     {
-      guard let found = try await index.candidate(proposal.number, for: condition),
+      guard let found = try await index.candidate(proposal, for: condition),
         let row = quoting(found.affirmations, in: found.row, by: measures)
       else { continue }
       answer.rows.append(row)
     }
     return answer
+  }
+
+  /// Returns the series that have a match or a related clause for each finding, the best first. The
+  /// finding with the lowest score decides.
+  private static func ranked(_ series: [(number: UInt32, keys: [Key])], by measures: [Measure])
+    -> [UInt32]
+  {
+    series.compactMap { number, keys -> (number: UInt32, score: Float)? in
+      let scores = measures.filter { !$0.matches.contains(number) }.map { measure in
+        keys.compactMap { measure.scores[$0] }.max()
+      }
+      return scores.contains(nil) ? nil : scores.compactMap { $0 }.min().map { (number, $0) }
+    }.sorted { $0.score > $1.score }.map(\.number)
   }
 
   /// Puts the most similar clause for each finding before the quotations of a row. Returns nil if a

@@ -455,7 +455,8 @@ class Search {
       state(
         "No similar case was found",
         filters.size
-          ? "No case of another patient matches the filters."
+          ? "No case of another patient matches the filters." +
+            (filters.has("text") ? " The library also lists suspicions and other languages." : "")
           : `The archive has no ${compared || "picture"} of another patient.`,
         filters.size > 0 && button("Remove the filters", () => this.go(cleared)),
         compared && button("Compare with any modality", () => this.go({ any_kind: true })),
