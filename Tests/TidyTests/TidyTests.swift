@@ -28,8 +28,9 @@ import Testing
     expectNone(code.flatMap(ConcurrencyRules.bypassesOfRuntime))
   }
 
+  /// SwiftPM cannot split a manifest.
   @Test func filesAreShort() {
-    expectNone(code.flatMap(LayoutRules.longFile))
+    expectNone(code.filter { $0.path != "Package.swift" }.flatMap(LayoutRules.longFile))
   }
 
   @Test func targetsDeclareWhatTheyImportFromLowerLayers() throws {
