@@ -207,7 +207,8 @@ import Testing
       hospital.archive([study(1)[0].with(.instanceUID, "<b>1")])
       let replies = try await hospital.replies(to: ComparePacsRequest(kind: .proof))
       let (statement, page) = (replies.flatMap(\.statement), replies.flatMap(\.page))
-      let key = try #require(Certificate(pem: replies.map(\.certificates).joined())).publicKey
+      let own = replies.map(\.certificates).joined().split(separator: "-----\n-----")[0] + "-----\n"
+      let key = try #require(Certificate(pem: String(own))).publicKey
       #expect(key.isValid(replies.flatMap(\.signature), for: statement))
       #expect(JSONObject(parsing: statement)?.string("page_sha256") == sha256(page).hex)
       #expect(String(decoding: page, as: UTF8.self).contains("object &lt;b&gt;1"))
