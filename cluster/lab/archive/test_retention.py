@@ -59,9 +59,9 @@ def due(sites):
 
 
 def refusal(sites, *words, code=65, config=None):
-    status, _, messages = sites.run(*words, config=config)
+    status, lines, messages = sites.run(*words, config=config)
     assert status == code, messages
-    return messages
+    return messages + str(lines)
 
 
 @pytest.mark.short
@@ -73,7 +73,7 @@ def test_officers_erase_just_the_list_that_they_saw(lab):
     settings.write_text(settings.read_text().replace("officers_needed = 1", "officers_needed = 2"))
     sites.cluster.dev("up", "--restart", "kce-1")
     old, held = study("20050607"), study("20050607")
-    others = [held, another(old, StudyDate="21000101"), study("20050607", "20040101"), study("")]
+    others = [held, another(old, StudyDate="20700101"), study("20050607", "20040101"), study("")]
     old_id, *other_ids = sites.upload([old, *others])
     assert due(sites)["listed"] == 0
     sites.cluster.command("admin", "retention", "--set", "all", "--years", 10, "--until-age", 99)
