@@ -2,6 +2,7 @@
 struct LanguageRecognition {
   /// Frequent words of languages without lists.
   private var foreignWords: Set<String> = []
+  private var foreignEndings: [[UInt8]] = []
   /// Words that languages with and without lists have in common.
   private var sharedWords: Set<String> = []
 
@@ -20,7 +21,10 @@ struct LanguageRecognition {
 
   /// - Parameter entries: those of the list `other`.
   init(_ entries: [WordLists.Entry] = []) {
-    foreignWords = Set(entries.filter { $0.section != .shared }.flatMap(\.words))
+    foreignWords = Set(entries.filter { $0.section == .common }.flatMap(\.words))
+    foreignEndings = entries.filter { $0.section == .endings }.flatMap(\.words).map {
+      $0.utf8.reversed()
+    }
     sharedWords = Set(entries.filter { $0.section == .shared }.flatMap(\.words))
   }
 
@@ -58,6 +62,10 @@ struct LanguageRecognition {
     } && !passage.meanings[sentence].contains { $0.isIn(.excludes) }
   }
 
+  private func isForeign(_ word: String) -> Bool {
+    foreignWords.contains(word) || foreignEndings.contains { word.utf8.reversed().starts(with: $0) }
+  }
+
   private static func affirmedWords(in passage: Passage) -> Int {
     Clause.all(in: passage.words.indices, of: passage).flatMap(\.affirmed)
       .count { passage.meanings[$0].isFinding }
@@ -66,7 +74,7 @@ struct LanguageRecognition {
   private func isWritten(in passage: Passage, known: Int, isBuiltIn: Bool) -> Bool {
     let words = zip(passage.words, passage.meanings).filter { !$0.0.hasDigit }
     let unknown = words.filter { !$1.isKnown }
-    let foreign = isBuiltIn ? unknown.count { foreignWords.contains($0.0.text) } : 0
+    let foreign = isBuiltIn ? unknown.count { isForeign($0.0.text) } : 0
     // Lists of Latin letters know nothing about the words of another script.
     let isLatin = words.allSatisfy { !$1.isKnown || $0.text.utf8.first ?? 0 < 0x80 }
     let otherScript = isLatin ? unknown.count { $0.0.text.utf8.first ?? 0 >= 0x80 } : 0

@@ -68,8 +68,8 @@ def test_each_door_lists_other_wording_apart(lab, model, engine, chromium, optio
     lines = cluster.command("ls", "--text", "winding aorta")
     assert [line["patient"] for line in lines if line["type"] == "series"] == ["match"]
     assert [line["reason"] for line in lines if line["type"] == "apart"] == reasons
-    done = cluster.sfmedir("export", folder / "cohort", "--text", "winding aorta")
-    assert "left out: 2 series" in done.stderr
+    code, _, messages = cluster.attempt("export", folder / "cohort", "--text", "winding aorta")
+    assert code == 0 and "left out: 2 series" in messages
     assert len(list((folder / "cohort").rglob("*.png"))) == 1
 
     page = hospital.page()
