@@ -59,6 +59,20 @@ private final class EchoServer: Sendable {
     #expect(throws: InferenceError.self) { try encoder.verify(seconds: 1) }
   }
 
+  @Test func aModelThatKeepsOneTestPictureIsNoticed() throws {
+    let encoder = try server.encoder()
+    let kept = EncoderCalibration.input(0, side: 32)[1024..<2048].map(String.init)
+    server.spoil.withLock {
+      $0 = { [server] text in
+        server.lastInput.withLock { $0 } == kept
+          ? text : text.replacing(/"data":\[\d+,/, with: #""data":[9000,"#)
+      }
+    }
+    for _ in 0..<3 {
+      #expect(throws: InferenceError.modelChanged) { try encoder.verify(seconds: 1, isQuick: true) }
+    }
+  }
+
   @Test(arguments: [
     ("localhost:8080", true), ("127.0.0.1", true), ("127.1.2.3:80", true), ("[::1]:8080", true),
     ("gpu:8080", false), ("10.0.0.1", false), ("127.0.0.1.example", false),

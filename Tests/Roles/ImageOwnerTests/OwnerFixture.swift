@@ -78,9 +78,13 @@ struct OwnerFixture: Sendable {
 
   /// The same owner after a restart with other models. It serves no calls.
   func restarted(with model: HashModel, encoder: EncoderModel? = nil) -> ImageOwner {
+    restarted(with: ModelSet(model, encoder: encoder))
+  }
+
+  func restarted(with models: ModelSet) -> ImageOwner {
     ImageOwner(
       identity: owner.identity, certificateExpiresAt: { Timestamp(milliseconds: 42) },
-      models: ModelSet(model, encoder: encoder), readers: owner.readers, keys: owner.keys,
+      models: models, readers: owner.readers, keys: owner.keys,
       master: owner.master, limits: owner.limits, takesSynthetic: owner.takesSynthetic,
       logger: owner.logger)
   }

@@ -43,6 +43,35 @@ import Testing
     #expect(try read(["model", "absent"]).encoder == nil)
   }
 
+  private func read(table: [String: [String]], standard: String = "encoder") throws -> ModelSet {
+    try ModelSet(
+      modelPath: folder.path("model"), encoderPath: folder.path(standard),
+      furtherPaths: table.mapValues { $0.map { folder.path($0) } }, headPaths: [folder.path("head")]
+    )
+  }
+
+  @Test func aTableNamesEncodersByModalityInAnyLetterCase() throws {
+    let models = try read(table: ["dx": ["encoder"], "CR": ["encoder"]], standard: "other")
+    #expect(models.encoders.further.map(\.modalities) == [["CR", "DX"]])
+    #expect(["DX", "cr", "CT", ""].map(models.encoders.slot(ofModality:)) == [1, 1, 0, 0])
+    #expect(models.slotOfPooledHead == ["stain": 1])
+    let former = try read(table: ["former": ["other"]]).encoders
+    #expect(former.all.count == 2 && !former.embeds(by: former.all[1].id))
+  }
+
+  @Test(arguments: [
+    (["XRAY": ["other"]], "encoder", "'XRAY', which is neither a modality"),
+    (["DX": ["other"], "dx": ["encoder"]], "encoder", "one file for DX"),
+    (["DX": ["absent"]], "encoder", "/absent cannot be used"),
+    (["DX": ["encoder"]], "absent", "needs the file of 'encoder'"),
+  ])
+  func aBadTableIsExplained(table: [String: [String]], standard: String, message: String) throws {
+    let error = try #require(throws: (any Error).self) {
+      try read(table: table, standard: standard)
+    }
+    #expect("\(error)".contains(message))
+  }
+
   @Test(arguments: [
     (["absent", "encoder"], "cannot read the model"),
     (["encoder", "encoder"], "/encoder is not a valid model"),
