@@ -31,11 +31,12 @@ Named = pd.DataFrame | str | Iterable[str]
 CHANGES = 1000
 # The limits of one search: files that travel inside JSON, and results.
 BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
-EMBEDDING_VALUES = 768
 WARNINGS = {
     "incomplete": "searches have not compared all cases",
     "encoder_failed": "searches are less accurate, because the encoder has failed",
     "example_ignored": "searches have ignored an example that is not available",
+    "only_noise": "queries show only noise",
+    "middle_tile": "queries are mosaics, of which only the middle tile was compared",
 }
 
 
@@ -102,7 +103,8 @@ class Archive:
 
         Options are the filters, and region=(x, y, width, height), frame, other_patients,
         every_series, any_kind, robust and head. A query that fails alone gives a warning, and is
-        in `result.attrs["problems"]`. `attrs["remarks"]` has the server's remarks on each query.
+        in `result.attrs["problems"]`. `attrs["remarks"]` has the server's remarks on each query,
+        `attrs["not_compared"]` what it has left out, and `attrs["encoders"]` its encoder.
 
         `like` and `unlike` steer the search by examples: rows of a result, ids or files. Without
         them, `group` has the plausible diagnoses. A region adds `matched_box` and `matched_label`.
@@ -119,7 +121,7 @@ class Archive:
             item for one in _items(queries) for item in ([one] if _is_id(one) else files_in(one))]
         count = max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1)))
         batches = in_batches(named, count, BATCH_BYTES, _size)
-        rows, problems, remarks = [], {}, {}
+        rows, problems, remarks, gaps, encoders = [], {}, {}, {}, {}
         uncompared = 0
 
         def search(batch: list[Any]) -> list[dict[str, Any]]:
@@ -138,6 +140,9 @@ class Archive:
                     if "problem" in answer:
                         problems[str(query)] = answer["problem"]["detail"]
                     uncompared = max(uncompared, answer.get("uncompared_series", 0))
+                    if "not_compared" in answer:
+                        gaps[str(query)] = answer["not_compared"]
+                        encoders[str(query)] = answer["encoder"]
                     if answer.get("remarks"):
                         remarks[str(query)] = answer["remarks"]
                 bar.update(len(batch))
@@ -149,7 +154,7 @@ class Archive:
                 query: "see attrs['remarks']" for query in remarks if remark in remarks[query]})
         warn_of_gaps(uncompared)
         table = self._table(rows)
-        table.attrs.update(problems=problems, remarks=remarks)
+        table.attrs.update(problems=problems, remarks=remarks, not_compared=gaps, encoders=encoders)
         return table
 
     def upload(
@@ -316,14 +321,9 @@ class Archive:
 
         A series has the mean of its key slices. With `slices`, each has a row, indexed by id,
         file_id and frame. A row is NaN, with a warning, if there is no embedding yet.
+        `attrs["encoders"]` has each id's encoder. Vectors of different ones cannot be compared.
         """
-        table = self._features(cases)
-        rows = [row if len(row) else np.full(EMBEDDING_VALUES, np.nan) for row in table.embedding]
-        index = pd.MultiIndex.from_frame(table[["id", "file_id", "frame"]])
-        vectors = pd.DataFrame(_duplicates.unit(np.reshape(rows, (-1, EMBEDDING_VALUES))), index)
-        if not slices:
-            means = vectors.groupby("id", sort=False).mean()
-            vectors = pd.DataFrame(_duplicates.unit(means.to_numpy()), means.index)
+        vectors = _duplicates.embeddings(self._features(cases), slices)
         cause = "it waits for the encoder, the archive has none, or no search finds this series"
         missing = vectors.index[vectors[0].isna()]
         _warn("rows have no embedding", dict.fromkeys(missing, cause))

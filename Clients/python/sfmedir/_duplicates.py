@@ -5,6 +5,7 @@ Features alone would not do: different patients with the same examination have v
 
 import functools
 import io
+import warnings
 from collections.abc import Callable, Iterator
 
 import numpy as np
@@ -13,6 +14,7 @@ from PIL import Image
 
 COLUMNS = ["id", "other_id", "correlation", "same_patient", "patient_id", "other_patient_id",
            "file_id", "frame", "other_file_id", "other_frame"]
+EMBEDDING_VALUES = 768
 # Each feature proposes so many other series for a series.
 NEIGHBOURS = 4
 PREVIEW_SIDE, SIDE = 128, 64
@@ -22,6 +24,25 @@ MARGINS = [0, 0.01, 0.02, 0.03, 0.04, 0.05, 0.06, 0.07, 0.08, 0.09, 0.1]
 BLUR = np.exp(-np.subtract.outer(range(SIDE), range(SIDE)) ** 2 / 8)
 BLUR /= BLUR.sum(axis=1, keepdims=True)
 TAPER = np.sqrt(np.outer(np.hanning(SIDE), np.hanning(SIDE)))
+
+
+def embeddings(table: pd.DataFrame, slices: bool) -> pd.DataFrame:
+    """The unit vectors of a table of features: for each slice, or else for each series."""
+    rows = [row if len(row) else np.full(EMBEDDING_VALUES, np.nan) for row in table.embedding]
+    index = pd.MultiIndex.from_frame(table[["id", "file_id", "frame"]])
+    vectors = pd.DataFrame(unit(np.reshape(rows, (-1, EMBEDDING_VALUES))), index)
+    made = table[table.encoder != ""]
+    encoders = dict(zip(made.id, made.encoder))
+    if not slices:
+        # While a series is embedded anew, its slices can have two encoders.
+        own = (table.encoder == table.id.map(encoders)) | (table.encoder == "")
+        means = vectors[own.to_numpy()].groupby("id", sort=False).mean()
+        vectors = pd.DataFrame(unit(means.to_numpy()), means.index)
+    if made.encoder.nunique() > 1:
+        warnings.warn("these vectors come from several encoders; compare only those of one, see "
+                      "attrs['encoders']", stacklevel=3)
+    vectors.attrs["encoders"] = encoders
+    return vectors
 
 
 def candidates(slices: pd.DataFrame) -> list[tuple[int, int]]:

@@ -96,9 +96,10 @@ def feature_table(cases: Iterable[dict[str, Any]]) -> pd.DataFrame:
     vectors = ["descriptor", "embedding"]
     rows = [
         [case["id"], case["patient_id"], one["file_id"], one.get("frame", 1),
+         one.get("encoder", ""),
          *(np.frombuffer(base64.b64decode(one.get(name, "")), np.int8) for name in vectors)]
         for case in cases for one in case.get("features", [{"file_id": case["file_id"]}])]
-    return pd.DataFrame(rows, columns=["id", "patient_id", "file_id", "frame", *vectors])
+    return pd.DataFrame(rows, columns=["id", "patient_id", "file_id", "frame", "encoder", *vectors])
 
 
 class LabelRow(NamedTuple):

@@ -25,7 +25,7 @@ struct StatusCommand: ClusterCommand {
       problem, unused), node, version, master, model_version, image_key_version, \
       index_key_version, certificate_expires_milliseconds, problem, workers, \
       for owners and users encoder, encoder_problem, \
-      encoder_version, series_to_derive, \
+      encoder_version, encoders if there are several, series_to_derive, \
       files_to_recode, files_to_embed and heads (key, classes, pictures, \
       precision, precision_without, obstacle, campaign, by_descriptors), for owners text_detector, \
       pixel_limitation, series_to_check, series_check_failed and synthetic_pictures, \

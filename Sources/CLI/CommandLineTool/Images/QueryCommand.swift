@@ -58,6 +58,7 @@ struct QueryCommand: ClusterCommand {
       then one \
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
       ranked_files, stored_files, files_to_recode, files_to_embed, unreadable_pictures, \
+      not_compared (between_key_slices, mask_series, unindexed_files), \
       uncompared_series if a filter could not compare some, \
       index_problem, montage, seconds, and during an outage as_of_milliseconds. With --open only \
       one line {"type":"page"} with link, valid_seconds.

@@ -20,7 +20,7 @@ struct ModelFetchCommand: ToolCommand {
 
       A URL names a model on your own inference server, such as Triton, KServe or MLServer. The \
       file then has only its address and its fingerprint. That server sees the pixels of all key \
-      slices and queries (docs/use/search.md), so it needs https://, except on this machine.
+      slices and queries, so it needs https://, except on this machine.
 
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
       configuration of owners and users, or 'encoders' for single modalities \

@@ -31,9 +31,23 @@ const REMARKS = {
   no_encoder: "Less accurate: the server has no encoder.",
   encoder_failed: "Less accurate: the encoder has failed.",
   example_ignored: "An example is no longer available, and was ignored.",
+  only_noise: "The query shows only noise; choose another slice.",
+  middle_tile: "Only the middle tile of the mosaic was compared.",
+  taken_for_ct: "The query states no modality, and was compared as CT because of its values.",
   roughly_compared: "New pictures were compared only roughly.",
   incomplete: "Some cases could not be compared.",
 };
+
+// What meets the filter, but was not compared.
+function notComparedText(left) {
+  const { between_key_slices: between, mask_series: masks, unindexed_files: files } = left;
+  return [
+    files > 0 && `The index is being filled, and lacks ${counted(files, "file")}. `,
+    between && "Series were compared only by their key slices. ",
+    masks === 1 && "1 series was taken for a mask, and not compared. ",
+    masks > 1 && `${masks} series were taken for masks, and not compared. `,
+  ];
+}
 
 const boxOf = ([x, y, width, height] = []) => (height ? { x, y, width, height } : null);
 
@@ -419,6 +433,7 @@ class Search {
         !remarks.includes("region_ignored") &&
         "Ordered by the box, saved boxes first. ",
       compared && `Compared only with ${compared}, and with pictures that state no ${unstated}. `,
+      notComparedText(answer.not_compared ?? {}),
       head && `Grouped by ${head}; the number of cases in a group is no vote.`,
     );
     if (head) this.grouping.hidden = false;

@@ -89,6 +89,11 @@ function draw(state) {
       h("h2", "Pictures without names"),
       h("p", `Only original CT, MR and PET slices leave, because ${state.pixel_limitation}.`),
     ],
+    state.encoders.length > 0 && [
+      h("h2", "Encoders"),
+      table(["Pictures", "Encoder", "Version"], state.encoders.map(encoderRow)),
+      state.encoder_problem && h("p.problem", `Less accurate: ${state.encoder_problem}.`),
+    ],
     h("h2", "Backlogs"),
     waiting.length ? waiting.map(backlog) : h("p.muted", "No work is known to wait."),
   );
@@ -149,6 +154,12 @@ function problems({ slaves, daemons, loss_alarms_at: holders }) {
   ]
     .flat(Infinity)
     .filter(Boolean);
+}
+
+function encoderRow({ name, version, modalities, default: isDefault }, _, all) {
+  const rest = all.some((one) => one.modalities.length) ? "All others" : "All";
+  const pictures = isDefault ? rest : modalities.join(", ") || "Those that it has embedded before";
+  return [pictures, name, version.slice(0, 16)];
 }
 
 function slaveRow({ node, state, well, stored_bytes: stored, free_bytes: free, backlog_bytes }) {

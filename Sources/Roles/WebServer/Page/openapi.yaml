@@ -231,6 +231,8 @@ paths:
                   backlogs: {type: object, additionalProperties: {type: integer}, description: "The numbers of shadows and files that wait for each kind of background work."}
                   daemons: {type: [array, "null"], description: "Each has node, role, reports, problem, alarms and refused_files. Null if the KCE does not answer."}
                   pixel_limitation: {type: string, description: "Why only original CT, MR and PET slices leave without names, or empty."}
+                  encoders: {<<: *objects, description: "Each has name, version, default and modalities. One that is not the default and has no modality only compares its former embeddings."}
+                  encoder_problem: {type: string, description: "Why an inference server cannot be used now, or empty."}
                   loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}
   /api/search:
     post:
@@ -996,7 +998,7 @@ components:
         patient_name: {type: string, description: "As in DICOM. Only at the own site, and not for researchers."}
         birth_date: {type: string}
         pseudonymised: {type: boolean, description: "Ids are pseudonyms, and dates are shifted."}
-        features: {<<: *objects, description: "For each key slice file_id, frame, and descriptor and embedding as signed bytes in base64."}
+        features: {<<: *objects, description: "For each key slice file_id, frame, and descriptor and embedding as signed bytes in base64. Only embeddings with the same encoder can be compared."}
         age: {type: string, description: "As in DICOM, such as 054Y."}
         sex: {type: string, description: "F, M or O."}
         date: {type: string, description: YYYY-MM-DD}
@@ -1132,10 +1134,18 @@ components:
         compared_with: {type: string, description: "The query's own kind, such as axial CT, or empty."}
         uncompared_series: *uncompared
         head: {type: string, description: "The label that groups the results, or empty."}
+        encoder: {type: string, description: "The encoder that has ranked the query's own kind, or empty."}
+        not_compared:
+          type: object
+          description: What meets the filter, but was not compared.
+          properties:
+            between_key_slices: {type: boolean, description: "Series with several slices were compared only by their key slices."}
+            mask_series: {type: integer, description: "Series that were taken for masks; at most 1000."}
+            unindexed_files: {type: integer, description: "Stored files of any kind that the index lacks so far."}
         remarks:
           type: array
           items: {enum: [nothing_alike, nearly_constant, may_be_manipulated, no_encoder, region_ignored,
-                         encoder_failed, example_ignored, roughly_compared, incomplete]}
+                         encoder_failed, example_ignored, only_noise, middle_tile, taken_for_ct, roughly_compared, incomplete]}
     List:
       type: object
       required: [id, name, author, own, cases, changed_at]
