@@ -79,8 +79,10 @@ nav:
       - docs/operate/sizing.md
       - docs/operate/operations.md
       - docs/operate/officers.md
+      - docs/operate/retention.md
       - docs/operate/web-server.md
       - docs/operate/pacs.md
+      - docs/operate/mirror.md
       - docs/operate/monitoring.md
       - docs/operate/upgrade-from-format-0.md
       - Storage and platforms:

@@ -158,7 +158,7 @@ extension Participant {
   private func supervise(_ progress: TrainerProgress?) async throws -> Pace {
     let now = site.clock.now
     let hours = site.settings.hours
-    let time = TrainingHours.localTime(site.clock.wallMilliseconds())
+    let time = DailyHours.localTime(site.clock.wallMilliseconds())
     var pace = Pace.outsideHours
     if hours.contains(time) { pace = await site.isUploading() ? .yieldingToUploads : .working }
     work.pace = pace
@@ -198,8 +198,8 @@ extension Participant {
   private func pool(
     _ head: CampaignTerms.Head, _ order: Order, _ offered: CampaignOrder, _ view: CampaignView
   ) async throws {
-    let classes = terms.classes.count
-    let count = HeadSums.momentCount(classes: classes)
+    var question = HeadQuestion(terms, head)
+    let count = question.momentCount
     guard order.isClosing || order.parameters == count else {
       throw TrainingError.badOrder("its sizes do not fit the terms")
     }
@@ -208,7 +208,6 @@ extension Participant {
     guard order.isClosing || record.spentRound == 0 else {
       throw TrainingError.badOrder("this site gives its sums only once; start a new campaign")
     }
-    var question = HeadQuestion(terms, head)
     question.wantsMoments = !order.isClosing
     var pooled: [UInt8] = []
     if order.isClosing {

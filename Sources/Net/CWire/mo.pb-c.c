@@ -91,6 +91,18 @@ void   sfmedir__v1__listed_study__init
   static const Sfmedir__V1__ListedStudy init_value = SFMEDIR__V1__LISTED_STUDY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__listed_series__init
+                     (Sfmedir__V1__ListedSeries         *message)
+{
+  static const Sfmedir__V1__ListedSeries init_value = SFMEDIR__V1__LISTED_SERIES__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__stored_study__init
+                     (Sfmedir__V1__StoredStudy         *message)
+{
+  static const Sfmedir__V1__StoredStudy init_value = SFMEDIR__V1__STORED_STUDY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message)
 {
@@ -227,6 +239,30 @@ void   sfmedir__v1__change_patients_request__init
                      (Sfmedir__V1__ChangePatientsRequest         *message)
 {
   static const Sfmedir__V1__ChangePatientsRequest init_value = SFMEDIR__V1__CHANGE_PATIENTS_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__hold_request__init
+                     (Sfmedir__V1__HoldRequest         *message)
+{
+  static const Sfmedir__V1__HoldRequest init_value = SFMEDIR__V1__HOLD_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__due_question__init
+                     (Sfmedir__V1__DueQuestion         *message)
+{
+  static const Sfmedir__V1__DueQuestion init_value = SFMEDIR__V1__DUE_QUESTION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__retention_request__init
+                     (Sfmedir__V1__RetentionRequest         *message)
+{
+  static const Sfmedir__V1__RetentionRequest init_value = SFMEDIR__V1__RETENTION_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__retention_reply__init
+                     (Sfmedir__V1__RetentionReply         *message)
+{
+  static const Sfmedir__V1__RetentionReply init_value = SFMEDIR__V1__RETENTION_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__change_selection__init
@@ -1961,7 +1997,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descriptors[6] =
 {
   {
     "study_uid",
@@ -1999,16 +2035,56 @@ static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "accession",
+    55,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, accession),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "description",
+    56,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, description),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series",
+    57,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListedStudy, n_series),
+    offsetof(Sfmedir__V1__ListedStudy, series),
+    &sfmedir__v1__listed_series__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__listed_study__field_indices_by_name[] = {
+  3,   /* field[3] = accession */
   1,   /* field[1] = date */
+  4,   /* field[4] = description */
   2,   /* field[2] = patient */
+  5,   /* field[5] = series */
   0,   /* field[0] = study_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__listed_study__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__listed_study__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 55, 3 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
 {
@@ -2018,14 +2094,168 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
   "Sfmedir__V1__ListedStudy",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListedStudy),
-  3,
+  6,
   sfmedir__v1__listed_study__field_descriptors,
   sfmedir__v1__listed_study__field_indices_by_name,
-  1,  sfmedir__v1__listed_study__number_ranges,
+  2,  sfmedir__v1__listed_study__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__listed_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_series__field_descriptors[2] =
+{
+  {
+    "series_uid",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedSeries, series_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_uids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ListedSeries, n_instance_uids),
+    offsetof(Sfmedir__V1__ListedSeries, instance_uids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__listed_series__field_indices_by_name[] = {
+  1,   /* field[1] = instance_uids */
+  0,   /* field[0] = series_uid */
+};
+static const ProtobufCIntRange sfmedir__v1__listed_series__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListedSeries",
+  "ListedSeries",
+  "Sfmedir__V1__ListedSeries",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListedSeries),
+  2,
+  sfmedir__v1__listed_series__field_descriptors,
+  sfmedir__v1__listed_series__field_indices_by_name,
+  1,  sfmedir__v1__listed_series__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__listed_series__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_study__field_descriptors[6] =
+{
+  {
+    "files",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredStudy, files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_intact",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredStudy, is_intact),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "differences",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredStudy, differences),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instances",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StoredStudy, n_instances),
+    offsetof(Sfmedir__V1__StoredStudy, instances),
+    &sfmedir__v1__instance_state__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredStudy, removed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_series",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__StoredStudy, n_removed_series),
+    offsetof(Sfmedir__V1__StoredStudy, removed_series),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__stored_study__field_indices_by_name[] = {
+  2,   /* field[2] = differences */
+  0,   /* field[0] = files */
+  3,   /* field[3] = instances */
+  1,   /* field[1] = is_intact */
+  4,   /* field[4] = removed */
+  5,   /* field[5] = removed_series */
+};
+static const ProtobufCIntRange sfmedir__v1__stored_study__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__stored_study__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoredStudy",
+  "StoredStudy",
+  "Sfmedir__V1__StoredStudy",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoredStudy),
+  6,
+  sfmedir__v1__stored_study__field_descriptors,
+  sfmedir__v1__stored_study__field_indices_by_name,
+  1,  sfmedir__v1__stored_study__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_study__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[7] =
 {
   {
     "instance_uids",
@@ -2087,19 +2317,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "compared",
+    55,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckInstancesRequest, n_compared),
+    offsetof(Sfmedir__V1__CheckInstancesRequest, compared),
+    &sfmedir__v1__listed_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reads_content",
+    56,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckInstancesRequest, reads_content),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_request__field_indices_by_name[] = {
+  5,   /* field[5] = compared */
   0,   /* field[0] = instance_uids */
+  6,   /* field[6] = reads_content */
   2,   /* field[2] = series_uid */
   4,   /* field[4] = spool */
   3,   /* field[3] = studies */
   1,   /* field[1] = study_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 15, 3 },
-  { 0, 5 }
+  { 55, 5 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor =
 {
@@ -2109,10 +2366,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descripto
   "Sfmedir__V1__CheckInstancesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesRequest),
-  5,
+  7,
   sfmedir__v1__check_instances_request__field_descriptors,
   sfmedir__v1__check_instances_request__field_indices_by_name,
-  2,  sfmedir__v1__check_instances_request__number_ranges,
+  3,  sfmedir__v1__check_instances_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2334,7 +2591,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__spool_answer__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__spool_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[6] =
 {
   {
     "instances",
@@ -2396,19 +2653,33 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "compared",
+    55,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckInstancesReply, n_compared),
+    offsetof(Sfmedir__V1__CheckInstancesReply, compared),
+    &sfmedir__v1__stored_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_reply__field_indices_by_name[] = {
   3,   /* field[3] = barred_studies */
   1,   /* field[1] = bucket_lag_milliseconds */
+  5,   /* field[5] = compared */
   0,   /* field[0] = instances */
   2,   /* field[2] = removed */
   4,   /* field[4] = spool */
 };
-static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 15, 3 },
-  { 0, 5 }
+  { 55, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor =
 {
@@ -2418,14 +2689,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   "Sfmedir__V1__CheckInstancesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesReply),
-  5,
+  6,
   sfmedir__v1__check_instances_reply__field_descriptors,
   sfmedir__v1__check_instances_reply__field_indices_by_name,
-  2,  sfmedir__v1__check_instances_reply__number_ranges,
+  3,  sfmedir__v1__check_instances_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[6] =
 {
   {
     "stored",
@@ -2487,18 +2758,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "differences",
+    55,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceState, differences),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__instance_state__field_indices_by_name[] = {
   2,   /* field[2] = class_uid */
+  5,   /* field[5] = differences */
   3,   /* field[3] = erased */
   1,   /* field[1] = intact */
   4,   /* field[4] = removed */
   0,   /* field[0] = stored */
 };
-static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 55, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
 {
@@ -2508,10 +2793,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
   "Sfmedir__V1__InstanceState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__InstanceState),
-  5,
+  6,
   sfmedir__v1__instance_state__field_descriptors,
   sfmedir__v1__instance_state__field_indices_by_name,
-  1,  sfmedir__v1__instance_state__number_ranges,
+  2,  sfmedir__v1__instance_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__instance_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3865,6 +4150,379 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__change_patients_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__hold_request__field_descriptors[2] =
+{
+  {
+    "targets",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__HoldRequest, n_targets),
+    offsetof(Sfmedir__V1__HoldRequest, targets),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reason",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HoldRequest, reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__hold_request__field_indices_by_name[] = {
+  1,   /* field[1] = reason */
+  0,   /* field[0] = targets */
+};
+static const ProtobufCIntRange sfmedir__v1__hold_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__hold_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.HoldRequest",
+  "HoldRequest",
+  "Sfmedir__V1__HoldRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__HoldRequest),
+  2,
+  sfmedir__v1__hold_request__field_descriptors,
+  sfmedir__v1__hold_request__field_indices_by_name,
+  1,  sfmedir__v1__hold_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__hold_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__due_question__field_descriptors[2] =
+{
+  {
+    "all",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DueQuestion, all),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__DueQuestion, n_study_ids),
+    offsetof(Sfmedir__V1__DueQuestion, study_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__due_question__field_indices_by_name[] = {
+  0,   /* field[0] = all */
+  1,   /* field[1] = study_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__due_question__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__due_question__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DueQuestion",
+  "DueQuestion",
+  "Sfmedir__V1__DueQuestion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DueQuestion),
+  2,
+  sfmedir__v1__due_question__field_descriptors,
+  sfmedir__v1__due_question__field_indices_by_name,
+  1,  sfmedir__v1__due_question__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__due_question__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__retention_request__field_descriptors[10] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RetentionRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "list_rules",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, list_rules),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "list_holds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, list_holds),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "set_rule",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, set_rule),
+    &sfmedir__v1__retention_rule__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "remove_rule",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, remove_rule),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "hold",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, hold),
+    &sfmedir__v1__hold_request__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "release",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, release),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "due",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, due),
+    &sfmedir__v1__due_question__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erasure",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, erasure),
+    &sfmedir__v1__erasure_order__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "confirmed_day",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, confirmed_day),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__retention_request__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  9,   /* field[9] = confirmed_day */
+  7,   /* field[7] = due */
+  8,   /* field[8] = erasure */
+  5,   /* field[5] = hold */
+  2,   /* field[2] = list_holds */
+  1,   /* field[1] = list_rules */
+  6,   /* field[6] = release */
+  4,   /* field[4] = remove_rule */
+  3,   /* field[3] = set_rule */
+};
+static const ProtobufCIntRange sfmedir__v1__retention_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 10 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__retention_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RetentionRequest",
+  "RetentionRequest",
+  "Sfmedir__V1__RetentionRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RetentionRequest),
+  10,
+  sfmedir__v1__retention_request__field_descriptors,
+  sfmedir__v1__retention_request__field_indices_by_name,
+  1,  sfmedir__v1__retention_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__retention_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__retention_reply__field_descriptors[7] =
+{
+  {
+    "rules",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_rules),
+    offsetof(Sfmedir__V1__RetentionReply, rules),
+    &sfmedir__v1__retention_rule__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "holds",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_holds),
+    offsetof(Sfmedir__V1__RetentionReply, holds),
+    &sfmedir__v1__legal_hold__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "outcomes",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_outcomes),
+    offsetof(Sfmedir__V1__RetentionReply, outcomes),
+    &sfmedir__v1__target_outcome__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_studies),
+    offsetof(Sfmedir__V1__RetentionReply, studies),
+    &sfmedir__v1__study_retention__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counts",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_counts),
+    offsetof(Sfmedir__V1__RetentionReply, counts),
+    &sfmedir__v1__retention_count__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "today",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RetentionReply, today),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "clock_today",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RetentionReply, clock_today),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__retention_reply__field_indices_by_name[] = {
+  6,   /* field[6] = clock_today */
+  4,   /* field[4] = counts */
+  1,   /* field[1] = holds */
+  2,   /* field[2] = outcomes */
+  0,   /* field[0] = rules */
+  3,   /* field[3] = studies */
+  5,   /* field[5] = today */
+};
+static const ProtobufCIntRange sfmedir__v1__retention_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__retention_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RetentionReply",
+  "RetentionReply",
+  "Sfmedir__V1__RetentionReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RetentionReply),
+  7,
+  sfmedir__v1__retention_reply__field_descriptors,
+  sfmedir__v1__retention_reply__field_indices_by_name,
+  1,  sfmedir__v1__retention_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__retention_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__change_selection__field_descriptors[5] =
 {
   {
@@ -4982,7 +5640,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[22] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[25] =
 {
   {
     "node",
@@ -5237,6 +5895,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "findings",
+    41,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, findings),
+    &sfmedir__v1__findings_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sentence_model",
+    45,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, sentence_model),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reports_to_embed",
+    46,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, reports_to_embed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "further_encoders",
     50,
     PROTOBUF_C_LABEL_REPEATED,
@@ -5257,7 +5951,8 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   14,   /* field[14] = encoder_version */
   15,   /* field[15] = files_to_embed */
   17,   /* field[17] = files_to_recode */
-  21,   /* field[21] = further_encoders */
+  21,   /* field[21] = findings */
+  24,   /* field[24] = further_encoders */
   16,   /* field[16] = heads */
   3,   /* field[3] = image_key_version */
   11,   /* field[11] = index_complete_milliseconds */
@@ -5269,17 +5964,20 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   0,   /* field[0] = node */
   20,   /* field[20] = pixels */
   7,   /* field[7] = problem */
+  23,   /* field[23] = reports_to_embed */
   1,   /* field[1] = role */
+  22,   /* field[22] = sentence_model */
   19,   /* field[19] = series_to_derive */
   10,   /* field[10] = stored_files */
 };
-static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[4 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 30, 19 },
   { 40, 20 },
-  { 50, 21 },
-  { 0, 22 }
+  { 45, 22 },
+  { 50, 24 },
+  { 0, 25 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -5289,10 +5987,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  22,
+  25,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
-  4,  sfmedir__v1__node_status_reply__number_ranges,
+  5,  sfmedir__v1__node_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -5566,7 +6264,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__exclusion_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[12] =
 {
   {
     "label",
@@ -5688,11 +6386,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "kind",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, kind),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "words",
+    41,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__HeadQuestion, n_words),
+    offsetof(Sfmedir__V1__HeadQuestion, words),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
   9,   /* field[9] = campaign */
   1,   /* field[1] = classes */
   2,   /* field[2] = encoder */
+  10,   /* field[10] = kind */
   0,   /* field[0] = label */
   3,   /* field[3] = maximum_pictures */
   5,   /* field[5] = minimum_class_patients */
@@ -5700,12 +6423,14 @@ static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
   7,   /* field[7] = pooled */
   8,   /* field[8] = terms_digest */
   6,   /* field[6] = wants_moments */
+  11,   /* field[11] = words */
 };
-static const ProtobufCIntRange sfmedir__v1__head_question__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__head_question__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 14, 9 },
-  { 0, 10 }
+  { 40, 10 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
 {
@@ -5715,10 +6440,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
   "Sfmedir__V1__HeadQuestion",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadQuestion),
-  10,
+  12,
   sfmedir__v1__head_question__field_descriptors,
   sfmedir__v1__head_question__field_indices_by_name,
-  2,  sfmedir__v1__head_question__number_ranges,
+  3,  sfmedir__v1__head_question__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__head_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -5786,7 +6511,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__pooled_sums__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pooled_sums__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[11] =
 {
   {
     "pictures",
@@ -5908,8 +6633,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "all_pictures",
+    41,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, all_pictures),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
+  10,   /* field[10] = all_pictures */
   9,   /* field[9] = held */
   8,   /* field[8] = is_recorded */
   7,   /* field[7] = margin */
@@ -5926,7 +6664,7 @@ static const ProtobufCIntRange sfmedir__v1__head_answer__number_ranges[3 + 1] =
   { 1, 0 },
   { 14, 8 },
   { 40, 9 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
 {
@@ -5936,7 +6674,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
   "Sfmedir__V1__HeadAnswer",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadAnswer),
-  10,
+  11,
   sfmedir__v1__head_answer__field_descriptors,
   sfmedir__v1__head_answer__field_indices_by_name,
   3,  sfmedir__v1__head_answer__number_ranges,
@@ -6082,7 +6820,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__patient_act__descriptor =
   sfmedir__v1__patient_act__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[18] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[19] =
 {
   { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
   { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
@@ -6095,6 +6833,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "GetPatients", &sfmedir__v1__get_patients_request__descriptor, &sfmedir__v1__patient_report__descriptor },
   { "ChangePatients", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "Review", &sfmedir__v1__review_request__descriptor, &sfmedir__v1__review_reply__descriptor },
+  { "Retention", &sfmedir__v1__retention_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
   { "SetLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "Undo", &sfmedir__v1__undo_request__descriptor, &sfmedir__v1__history_reply__descriptor },
@@ -6108,19 +6847,20 @@ const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   1,        /* CheckFiles */
   2,        /* CheckInstances */
   5,        /* CheckPixels */
-  15,        /* CompleteID */
+  16,        /* CompleteID */
   8,        /* GetPatients */
-  12,        /* History */
-  14,        /* ListEntries */
+  13,        /* History */
+  15,        /* ListEntries */
   7,        /* ListObjections */
   4,        /* Move */
-  17,        /* OwnerStatus */
+  18,        /* OwnerStatus */
   3,        /* Remove */
+  11,        /* Retention */
   10,        /* Review */
-  11,        /* SetLabels */
+  12,        /* SetLabels */
   0,        /* Store */
-  16,        /* SupportTraining */
-  13,        /* Undo */
+  17,        /* SupportTraining */
+  14,        /* Undo */
   6         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
@@ -6130,7 +6870,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  18,
+  19,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

@@ -61,6 +61,18 @@ void   sfmedir__v1__series_entry__init
   static const Sfmedir__V1__SeriesEntry init_value = SFMEDIR__V1__SERIES_ENTRY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__apart_series__init
+                     (Sfmedir__V1__ApartSeries         *message)
+{
+  static const Sfmedir__V1__ApartSeries init_value = SFMEDIR__V1__APART_SERIES__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__apart_counts__init
+                     (Sfmedir__V1__ApartCounts         *message)
+{
+  static const Sfmedir__V1__ApartCounts init_value = SFMEDIR__V1__APART_COUNTS__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message)
 {
@@ -492,7 +504,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__attribute_coverage__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__attribute_coverage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[20] =
 {
   {
     "modalities",
@@ -722,6 +734,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "verdicts",
+    45,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_verdicts),
+    offsetof(Sfmedir__V1__SeriesFilter, verdicts),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   9,   /* field[9] = ages */
@@ -743,12 +767,14 @@ static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   4,   /* field[4] = sites */
   12,   /* field[12] = text */
   11,   /* field[11] = until */
+  19,   /* field[19] = verdicts */
 };
-static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 30, 18 },
-  { 0, 19 }
+  { 45, 19 },
+  { 0, 20 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
 {
@@ -758,10 +784,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   "Sfmedir__V1__SeriesFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesFilter),
-  19,
+  20,
   sfmedir__v1__series_filter__field_descriptors,
   sfmedir__v1__series_filter__field_indices_by_name,
-  2,  sfmedir__v1__series_filter__number_ranges,
+  3,  sfmedir__v1__series_filter__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_filter__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -984,7 +1010,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[10] =
 {
   {
     "central",
@@ -1094,10 +1120,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "clause_verdicts",
+    45,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesEntry, n_clause_verdicts),
+    offsetof(Sfmedir__V1__SeriesEntry, clause_verdicts),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
   0,   /* field[0] = central */
+  9,   /* field[9] = clause_verdicts */
   6,   /* field[6] = clauses */
   5,   /* field[5] = collections */
   8,   /* field[8] = features */
@@ -1106,10 +1145,11 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   7,   /* field[7] = searched_literally */
   3,   /* field[3] = slices */
 };
-static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 45, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -1119,14 +1159,142 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  9,
+  10,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
-  1,  sfmedir__v1__series_entry__number_ranges,
+  2,  sfmedir__v1__series_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__apart_series__field_descriptors[2] =
+{
+  {
+    "reason",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartSeries, reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartSeries, series),
+    &sfmedir__v1__series_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__apart_series__field_indices_by_name[] = {
+  0,   /* field[0] = reason */
+  1,   /* field[1] = series */
+};
+static const ProtobufCIntRange sfmedir__v1__apart_series__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ApartSeries",
+  "ApartSeries",
+  "Sfmedir__V1__ApartSeries",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ApartSeries),
+  2,
+  sfmedir__v1__apart_series__field_descriptors,
+  sfmedir__v1__apart_series__field_indices_by_name,
+  1,  sfmedir__v1__apart_series__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__apart_series__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__apart_counts__field_descriptors[4] =
+{
+  {
+    "suspected",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartCounts, suspected),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unknown",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartCounts, unknown),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_sentence_model",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartCounts, has_sentence_model),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unembedded",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ApartCounts, unembedded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__apart_counts__field_indices_by_name[] = {
+  2,   /* field[2] = has_sentence_model */
+  0,   /* field[0] = suspected */
+  3,   /* field[3] = unembedded */
+  1,   /* field[1] = unknown */
+};
+static const ProtobufCIntRange sfmedir__v1__apart_counts__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ApartCounts",
+  "ApartCounts",
+  "Sfmedir__V1__ApartCounts",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ApartCounts),
+  4,
+  sfmedir__v1__apart_counts__field_descriptors,
+  sfmedir__v1__apart_counts__field_indices_by_name,
+  1,  sfmedir__v1__apart_counts__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[13] =
 {
   {
     "filter",
@@ -1272,6 +1440,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_apart",
+    45,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_apart),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
@@ -1282,15 +1462,17 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = purpose */
   7,   /* field[7] = recent */
+  12,   /* field[12] = with_apart */
   5,   /* field[5] = with_counts */
   8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
   11,   /* field[11] = with_omissions */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 45, 12 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1300,10 +1482,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  12,
+  13,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
-  1,  sfmedir__v1__list_series_request__number_ranges,
+  2,  sfmedir__v1__list_series_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1358,7 +1540,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[10] =
 {
   {
     "items",
@@ -1456,8 +1638,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "apart",
+    45,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListSeriesReply, n_apart),
+    offsetof(Sfmedir__V1__ListSeriesReply, apart),
+    &sfmedir__v1__apart_series__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "apart_counts",
+    46,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, apart_counts),
+    &sfmedir__v1__apart_counts__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
+  8,   /* field[8] = apart */
+  9,   /* field[9] = apart_counts */
   4,   /* field[4] = as_of_milliseconds */
   2,   /* field[2] = counts */
   7,   /* field[7] = coverage */
@@ -1467,12 +1675,13 @@ static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = 
   6,   /* field[6] = omissions */
   5,   /* field[5] = omitted_files */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 12, 6 },
   { 30, 7 },
-  { 0, 8 }
+  { 45, 8 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -1482,10 +1691,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  8,
+  10,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
-  3,  sfmedir__v1__list_series_reply__number_ranges,
+  4,  sfmedir__v1__list_series_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1902,7 +2111,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[18] =
 {
   {
     "by_code",
@@ -2097,6 +2306,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "findings",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, findings),
+    &sfmedir__v1__finding_groups__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "not_compared",
     50,
     PROTOBUF_C_LABEL_NONE,
@@ -2117,8 +2338,9 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   12,   /* field[12] = file_id */
   3,   /* field[3] = files_to_embed */
   13,   /* field[13] = files_to_recode */
+  16,   /* field[16] = findings */
   2,   /* field[2] = head */
-  16,   /* field[16] = not_compared */
+  17,   /* field[17] = not_compared */
   8,   /* field[8] = own_kind */
   10,   /* field[10] = preview */
   7,   /* field[7] = problem */
@@ -2128,12 +2350,13 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   5,   /* field[5] = stored_files */
   6,   /* field[6] = unreadable_pictures */
 };
-static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 30, 15 },
-  { 50, 16 },
-  { 0, 17 }
+  { 40, 16 },
+  { 50, 17 },
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -2143,10 +2366,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  17,
+  18,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
-  3,  sfmedir__v1__query_summary__number_ranges,
+  4,  sfmedir__v1__query_summary__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2252,7 +2475,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[20] =
 {
   {
     "rank",
@@ -2482,8 +2705,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "clause",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, clause),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
+  19,   /* field[19] = clause */
   1,   /* field[1] = distance */
   5,   /* field[5] = file_bytes */
   2,   /* field[2] = file_id */
@@ -2504,10 +2740,11 @@ static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   12,   /* field[12] = slice */
   15,   /* field[15] = study_id */
 };
-static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 19 }
+  { 40, 19 },
+  { 0, 20 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
 {
@@ -2517,10 +2754,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   "Sfmedir__V1__QueryResult",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryResult),
-  19,
+  20,
   sfmedir__v1__query_result__field_descriptors,
   sfmedir__v1__query_result__field_indices_by_name,
-  1,  sfmedir__v1__query_result__number_ranges,
+  2,  sfmedir__v1__query_result__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3944,13 +4181,15 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[14] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[16] =
 {
+  { "GetGrowth", &sfmedir__v1__empty__descriptor, &sfmedir__v1__growth_reply__descriptor },
   { "SyncSettings", &sfmedir__v1__site_settings__descriptor, &sfmedir__v1__site_settings__descriptor },
   { "KeepQuery", &sfmedir__v1__keep_query_header__descriptor, &sfmedir__v1__kept_query__descriptor },
   { "GetFrame", &sfmedir__v1__get_frame_request__descriptor, &sfmedir__v1__frame_reply__descriptor },
   { "GetLists", &sfmedir__v1__get_lists_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "ChangeList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
+  { "Findings", &sfmedir__v1__findings_request__descriptor, &sfmedir__v1__findings_reply__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetFile", &sfmedir__v1__get_file_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
@@ -3962,20 +4201,22 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
-  4,        /* ChangeList */
-  11,        /* CompleteID */
-  7,        /* GetFile */
-  2,        /* GetFrame */
-  8,        /* GetHeaders */
-  3,        /* GetLists */
-  9,        /* GetPixels */
-  1,        /* KeepQuery */
-  10,        /* ListSeries */
-  6,        /* QueryImages */
-  5,        /* Similar */
-  12,        /* SiteHealth */
-  0,        /* SyncSettings */
-  13         /* UserStatus */
+  5,        /* ChangeList */
+  13,        /* CompleteID */
+  6,        /* Findings */
+  9,        /* GetFile */
+  3,        /* GetFrame */
+  0,        /* GetGrowth */
+  10,        /* GetHeaders */
+  4,        /* GetLists */
+  11,        /* GetPixels */
+  2,        /* KeepQuery */
+  12,        /* ListSeries */
+  8,        /* QueryImages */
+  7,        /* Similar */
+  14,        /* SiteHealth */
+  1,        /* SyncSettings */
+  15         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -3984,7 +4225,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  14,
+  16,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };

@@ -49,6 +49,12 @@ public struct Search: Sendable {
     /// not compared.
     public var nearestEmbedding: Float?
     public var hasNothingAlike = false
+    /// The nearest pictures in their order, with several of each patient. It is empty if embeddings
+    /// were not compared, or come from several encoders.
+    public var shortlist: [Match] = []
+
+    /// Whether the scope may have further pictures than ``shortlist``.
+    public var isShortlistCut: Bool { shortlist.isEmpty || shortlist.count >= Search.shortlist }
   }
 
   let pictures: DescriptorSet
@@ -112,7 +118,7 @@ public struct Search: Sendable {
       let first = CodeQuota.first(of: all, like: kind, unit)
       result = Result(
         matches: unit.first(limit, of: first + all.filter { !first.contains($0) }),
-        usesEmbeddings: true)
+        usesEmbeddings: true, shortlist: Array(all.prefix(Self.shortlist)))
     }
     let nearest = scan.nearestEmbedding
     result.nearestEmbedding = nearest

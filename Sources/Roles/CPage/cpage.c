@@ -23,6 +23,9 @@ static const struct {
     {"app.js", (const unsigned char[]){
 #embed "../WebServer/Page/app.js" suffix(, 0)
     }},
+    {"findings.js", (const unsigned char[]){
+#embed "../WebServer/Page/findings.js" suffix(, 0)
+    }},
     {"api.js", (const unsigned char[]){
 #embed "../WebServer/Page/api.js" suffix(, 0)
     }},
@@ -68,6 +71,9 @@ static const struct {
     {"drop.js", (const unsigned char[]){
 #embed "../WebServer/Page/drop.js" suffix(, 0)
     }},
+    {"apart.js", (const unsigned char[]){
+#embed "../WebServer/Page/apart.js" suffix(, 0)
+    }},
     {"studies.js", (const unsigned char[]){
 #embed "../WebServer/Page/studies.js" suffix(, 0)
     }},
@@ -76,6 +82,12 @@ static const struct {
     }},
     {"health.js", (const unsigned char[]){
 #embed "../WebServer/Page/health.js" suffix(, 0)
+    }},
+    {"mirror.js", (const unsigned char[]){
+#embed "../WebServer/Page/mirror.js" suffix(, 0)
+    }},
+    {"forecast.js", (const unsigned char[]){
+#embed "../WebServer/Page/forecast.js" suffix(, 0)
     }},
     {"linking.js", (const unsigned char[]){
 #embed "../WebServer/Page/linking.js" suffix(, 0)

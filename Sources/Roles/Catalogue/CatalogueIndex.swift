@@ -26,7 +26,7 @@ package actor CatalogueIndex {
   package nonisolated let damage = IndexDamage()
   private let queue = BlockingQueue()
   private var opened: SQLCatalogue?
-  private var progress = IndexProgress()
+  private(set) var progress = IndexProgress()
   /// Whether a change since the checkpoint was refused or did not open. The index then knows more
   /// about an object than its last change says.
   private var hasDistrustedChange = false
@@ -158,6 +158,8 @@ package actor CatalogueIndex {
         return
       }
     }
+    let before = progress.counts
+    defer { progress.noteChange(since: before) }
     if old != nil, !labelStamps.isEmpty, let patient = opened?.object.common.patientID,
       try catalogue.object(id)?.common.patientID ?? patient != patient
     {

@@ -7,6 +7,7 @@ import Logging
 import Messages
 import PictureReading
 import RPC
+import SentenceModel
 import Similarity
 import Words
 
@@ -49,6 +50,11 @@ public final class ImageUser: Sendable {
   let opener: ObjectOpener
   private let valueRows: [ValueRows]
   private let headKeeper = HeadKeeper()
+  /// The heads of findings, or nil in the view for researchers, which has no reports.
+  let findingKeeper: FindingKeeper?
+  /// The search by meaning, or nil without a sentence model.
+  let meanings: MeaningIndex?
+  private let growth = Growth()
   let link: MasterLink
   let cache: ObjectCache
   let watch: ChangeWatch
@@ -81,7 +87,8 @@ public final class ImageUser: Sendable {
     anyMaster: ServiceClient? = nil, queries: KeptQueries, cache folder: CacheFolder,
     unreportedPath: String, limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     database: IndexDatabase? = nil, wordLists: WordLists = .builtIn,
-    summaryLabels: Set<String> = [], pageURL: String? = nil,
+    sentences: (any SentenceEmbedder)? = nil, summaryLabels: Set<String> = [],
+    pageURL: String? = nil,
     keyControl: Channel? = nil, audit: (any AuditTrail)? = nil, logger: Logger
   ) {
     self.identity = identity
@@ -91,6 +98,7 @@ public final class ImageUser: Sendable {
     self.master = master
     self.keyControl = keyControl
     mainIndex = nil
+    meanings = sentences.map(MeaningIndex.init)
     link = MasterLink()
     accessReporter = CacheAccessReporter(path: unreportedPath)
     framesInMemory = AdmissionGate(
@@ -127,6 +135,8 @@ public final class ImageUser: Sendable {
     valueRows = [listRows, settingRows]
     lists = CaseLists(rows: listRows)
     settings = SettingRows(settingRows, alarms: alarms)
+    findingKeeper = FindingKeeper(
+      store: FindingStore(rows: settingRows, lists: wordLists), models: models, site: identity.site)
     interceptors = [SiteGate(identity), damage]
     status = NodeStatus(
       identity: identity, certificateExpiresAt: certificateExpiresAt,
@@ -169,11 +179,13 @@ public final class ImageUser: Sendable {
     status = main.status
     findings = main.findings
     research = nil
+    meanings = nil
     mainIndex = main.index
     keyControl = nil
     pageURL = nil
     summaryLabels = []
     valueRows = []
+    findingKeeper = nil
     interceptors = []
     keys = KeySource(pseudonymised: main.keys)
     cache = ObjectCache(
@@ -207,14 +219,24 @@ public final class ImageUser: Sendable {
       try await raiseAlarms()
       return .idle
     }
+    if let findingKeeper, models.encoder != nil {
+      workers.start(
+        Worker("findings", every: .seconds(2), wakeOn: findingKeeper.wakeup, priority: .utility)
+      ) { [self] in
+        try await findingKeeper.learn(from: index.snapshot)
+        return .idle
+      }
+    }
     // The pause bounds the calls while changes keep coming.
     link.start(on: workers, every: .milliseconds(20)) { [self] in
       try await watch.listen(to: master, within: $0, waits: $1)
     }
     accessReporter.start(on: workers, to: master)
     arrivals.start(on: workers, at: self)
+    startEmbeddingReports(on: workers)
     damage.start(on: workers)
     opener.start(on: workers)
+    growth.start(on: workers, with: index)
     models.encoders.watch(on: workers)
     workers.start(Worker("lists", every: .seconds(45), after: .seconds(45), priority: .utility)) {
       try await self.openValueRows()
@@ -342,6 +364,7 @@ public final class ImageUser: Sendable {
       try await link.require(call.context)
       try await link.run { try await self.settings.serve(call) }
     }
+    router.unary(ImageUserMethods.findings) { [self] in try await describeFindings($0, $1) }
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] in
       try await FrameService(user: view(for: $0.context)).serve($0)
@@ -375,6 +398,7 @@ public final class ImageUser: Sendable {
       let own = await ownStatus(context)
       return await SiteHealthReply(cluster: cluster, user: own, daemons: daemons)
     }
+    router.unary(ImageUserMethods.getGrowth) { [self] _, _ in try await growth.reply(from: index) }
     router.unary(ImageUserMethods.userStatus) { [self] in await ownStatus($1) }
   }
 
@@ -384,6 +408,7 @@ public final class ImageUser: Sendable {
     if !reply.master.isEmpty {
       let snapshot = await index.current(timeout: .seconds(1))
       if models.encoder != nil { reply.heads = await heads(of: snapshot, waits: true).statuses }
+      reply.findings = await findingKeeper?.status(of: snapshot)
       if snapshot.isComplete, snapshot.problem.isEmpty {
         reply.seriesToDerive = (try? await snapshot.index.seriesToDerive(at: site)) ?? 0
       }
@@ -391,6 +416,8 @@ public final class ImageUser: Sendable {
     if reply.problem.isEmpty { reply.problem = await index.outage }
     if reply.problem.isEmpty { reply.problem = await index.unopenedText(of: site) ?? "" }
     await index.describe(in: &reply)
+    reply.sentenceModel = meanings?.model.name ?? ""
+    reply.reportsToEmbed = UInt64(await meanings?.waitingSeries ?? 0)
     return reply
   }
 

@@ -46,19 +46,22 @@ import Testing
     mu: SearchCodes StreamChanges FetchRegions ReportResults SampleObjects
     web reader researcher: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels
     web reader uploader: SiteHealth
+    web reader uploader admin operator: GetGrowth
     web: SyncSettings
+    web reader: Findings
     web reader researcher uploader: ImageUser/CompleteID ListSeries GetLists ChangeList
     reader researcher uploader: MakeLink
     officer: Admit EndLogins
     officer auditor: WebStatus
     web uploader: CheckFiles SetLabels Remove History Undo ChangePatients Review
     web uploader officer: GetPatients
+    uploader officer auditor: Retention
     web reader researcher uploader: CheckPixels
     gateway web uploader: Store
     reader admin operator: UserStatus
     gateway: Similar
     gateway uploader: CheckInstances
-    uploader: DiscardRefused SyncDay SendInstance
+    uploader: DiscardRefused ComparePacs SendInstance
     uploader: Move ListObjections
     uploader admin operator: OwnerStatus GatewayStatus
     uploader admin: RetryRefused

@@ -16,7 +16,7 @@ struct StatusCommand: ClusterCommand {
       when all bytes were read. The cluster is healthy if all registered daemons work, no alarm is \
       open, no key and no shadow of any file is known to be missing, no gateway keeps a refused \
       file, and the recovery sheet has left the server. The admin of a site sees its daemons, the \
-      slaves and the files.
+      slaves and the files. The day on which a slave will be full follows from the last 30 days.
 
       EXAMPLE
         sfmedir status
@@ -25,9 +25,11 @@ struct StatusCommand: ClusterCommand {
       problem, unused), node, version, master, model_version, image_key_version, \
       index_key_version, certificate_expires_milliseconds, problem, workers, \
       for owners and users encoder, encoder_problem, \
-      encoder_version, encoders if there are several, series_to_derive, \
+      encoder_version, encoders if there are several, \
+      series_to_derive, sentence_model, reports_to_embed, \
       files_to_recode, files_to_embed and heads (key, classes, pictures, \
-      precision, precision_without, obstacle, campaign, by_descriptors), for owners text_detector, \
+      precision, precision_without, obstacle, campaign, by_descriptors), for users findings \
+      (cards, learning and obstacle, as in 'sfmedir findings'), for owners text_detector, \
       pixel_limitation, series_to_check, series_check_failed and synthetic_pictures, \
       and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
@@ -36,7 +38,9 @@ struct StatusCommand: ClusterCommand {
       a line {"type":"slave"} for each slave with state (ok, full, bad shadows, \
       distrusted, read-only, draining, drained, unreachable, wrong store, given up, lost), \
       problem, \
-      \(SlaveHealth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
+      \(SlaveHealth.keys); a line {"type":"growth"} for each of the last 12 months and each \
+      modality with \(MonthGrowth.keys); \
+      one {"type":"cluster"} with cluster, patients, studies, series, \
       files, removed_files, file_bytes, shadows, pending_uploads, pending_deletions, \
       applied_index, level, upgrade_unfinished, upgrade_awaits, repair \
       {\(RepairStatus.keys)}, missing_keys, journal {\(JournalStatus.keys)}, \
@@ -80,7 +84,7 @@ struct StatusCommand: ClusterCommand {
         }
         if !cluster.person.roles.contains(.operator) { try cluster.require(.admin) }
         if cluster.configuration.learnedRoles.isEmpty { open = cluster }
-        let report = await ClusterSurvey.gather(
+        var report = await ClusterSurvey.gather(
           cluster, timeout: connection.timeouts.small, isHasty: connection.timeout == nil)
         try Self.checkIsAdmitted(cluster.person, report)
         if report.works, commitIndex == nil { commitIndex = report.newestCommitIndex }
@@ -95,6 +99,7 @@ struct StatusCommand: ClusterCommand {
           if workers {
             printWorkers(report, output)
           } else {
+            report.growth = await ClusterSurvey.growth(of: report, cluster)
             report.print(to: output)
           }
           return report.isHealthy ? .success : .someFailed

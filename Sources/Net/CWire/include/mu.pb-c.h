@@ -11,8 +11,10 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "findings.pb-c.h"
 #include "mo.pb-c.h"
 #include "operations.pb-c.h"
+#include "retention.pb-c.h"
 #include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__Omission Sfmedir__V1__Omission;
@@ -24,6 +26,8 @@ typedef struct Sfmedir__V1__FilterCount Sfmedir__V1__FilterCount;
 typedef struct Sfmedir__V1__FilterCounts Sfmedir__V1__FilterCounts;
 typedef struct Sfmedir__V1__SliceFeatures Sfmedir__V1__SliceFeatures;
 typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
+typedef struct Sfmedir__V1__ApartSeries Sfmedir__V1__ApartSeries;
+typedef struct Sfmedir__V1__ApartCounts Sfmedir__V1__ApartCounts;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
 typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
 typedef struct Sfmedir__V1__ListSeriesReply Sfmedir__V1__ListSeriesReply;
@@ -300,10 +304,16 @@ struct  Sfmedir__V1__SeriesFilter
    * numbers and words, or as a UID.
    */
   char *find;
+  /*
+   * What the reports must say about the findings of `text` and `find`: affirmed, suspected or
+   * unknown. Empty: affirmed. A caller must refuse an answer without AttributeCoverage.
+   */
+  size_t n_verdicts;
+  char **verdicts;
 };
 #define SFMEDIR__V1__SERIES_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -418,10 +428,60 @@ struct  Sfmedir__V1__SeriesEntry
    */
   size_t n_features;
   Sfmedir__V1__SliceFeatures **features;
+  /*
+   * For each of `clauses`: affirmed, suspected, denied or unknown.
+   */
+  size_t n_clause_verdicts;
+  char **clause_verdicts;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
+
+
+/*
+ * A series that is shown below the matches of a search by words, and does not meet its filter.
+ */
+struct  Sfmedir__V1__ApartSeries
+{
+  ProtobufCMessage base;
+  /*
+   * suspected, unknown or related (docs/use/search.md#listed-apart).
+   */
+  char *reason;
+  Sfmedir__V1__SeriesEntry *series;
+};
+#define SFMEDIR__V1__APART_SERIES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__apart_series__descriptor) \
+    , (char *)protobuf_c_empty_string, NULL }
+
+
+/*
+ * The extent of what a search by words has left apart.
+ */
+struct  Sfmedir__V1__ApartCounts
+{
+  ProtobufCMessage base;
+  /*
+   * The number of series that match only with suspicions.
+   */
+  uint64_t suspected;
+  /*
+   * The number of series that have the words in a language without lists.
+   */
+  uint64_t unknown;
+  /*
+   * Whether the daemon can find related clauses.
+   */
+  protobuf_c_boolean has_sentence_model;
+  /*
+   * The number of series whose reports it has not compared by meaning.
+   */
+  uint64_t unembedded;
+};
+#define SFMEDIR__V1__APART_COUNTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__apart_counts__descriptor) \
+    , 0, 0, 0, 0 }
 
 
 /*
@@ -477,10 +537,14 @@ struct  Sfmedir__V1__ListSeriesRequest
    * patients.
    */
   protobuf_c_boolean with_omissions;
+  /*
+   * Whether the first page of a search by words also has the series that are listed apart.
+   */
+  protobuf_c_boolean with_apart;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0 }
 
 
 typedef enum {
@@ -549,10 +613,19 @@ struct  Sfmedir__V1__ListSeriesReply
    */
   size_t n_omissions;
   Sfmedir__V1__Omission **omissions;
+  /*
+   * The answer to `with_apart`; in any message.
+   */
+  size_t n_apart;
+  Sfmedir__V1__ApartSeries **apart;
+  /*
+   * Only in the last message, if the search had words.
+   */
+  Sfmedir__V1__ApartCounts *apart_counts;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL }
+    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, NULL }
 
 
 /*
@@ -756,13 +829,17 @@ struct  Sfmedir__V1__QuerySummary
    */
   uint64_t as_of_milliseconds;
   /*
+   * Present if the results are grouped by the findings of reports.
+   */
+  Sfmedir__V1__FindingGroups *findings;
+  /*
    * Absent if the search was by codes.
    */
   Sfmedir__V1__NotCompared *not_compared;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, NULL }
+    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, NULL, NULL }
 
 
 /*
@@ -871,10 +948,14 @@ struct  Sfmedir__V1__QueryResult
    * marked it.
    */
   Sfmedir__V1__Label *part;
+  /*
+   * In the group of a finding: the clause of the report that affirms it, or the person's label.
+   */
+  char *clause;
 };
 #define SFMEDIR__V1__QUERY_RESULT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_result__descriptor) \
-    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, NULL }
+    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -1330,6 +1411,12 @@ void   sfmedir__v1__slice_features__init
 /* Sfmedir__V1__SeriesEntry methods */
 void   sfmedir__v1__series_entry__init
                      (Sfmedir__V1__SeriesEntry         *message);
+/* Sfmedir__V1__ApartSeries methods */
+void   sfmedir__v1__apart_series__init
+                     (Sfmedir__V1__ApartSeries         *message);
+/* Sfmedir__V1__ApartCounts methods */
+void   sfmedir__v1__apart_counts__init
+                     (Sfmedir__V1__ApartCounts         *message);
 /* Sfmedir__V1__ListSeriesRequest methods */
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message);
@@ -1425,6 +1512,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__filter_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor;

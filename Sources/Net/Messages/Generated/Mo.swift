@@ -513,14 +513,21 @@ public struct ListedStudy: WireMessage, Equatable {
   public var studyUid: String = ""
   public var date: String = ""
   public var patient: PatientAlias?
+  public var accession: String = ""
+  public var description: String = ""
+  public var series: [ListedSeries] = []
 
   public init() {}
   public init(
-    studyUid: String = "", date: String = "", patient: PatientAlias? = nil
+    studyUid: String = "", date: String = "", patient: PatientAlias? = nil, accession: String = "",
+    description: String = "", series: [ListedSeries] = []
   ) {
     self.studyUid = studyUid
     self.date = date
     self.patient = patient
+    self.accession = accession
+    self.description = description
+    self.series = series
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedStudy>) { sfmedir__v1__listed_study__init(c) }
@@ -528,6 +535,60 @@ public struct ListedStudy: WireMessage, Equatable {
     try a.copy(&studyUid, &c.study_uid)
     try a.copy(&date, &c.date)
     try a.copy(&patient, &c.patient)
+    try a.copy(&accession, &c.accession)
+    try a.copy(&description, &c.description)
+    try a.copy(&series, &c.series, &c.n_series)
+  }
+}
+
+public struct ListedSeries: WireMessage, Equatable {
+  public var seriesUid: String = ""
+  public var instanceUids: [String] = []
+
+  public init() {}
+  public init(
+    seriesUid: String = "", instanceUids: [String] = []
+  ) {
+    self.seriesUid = seriesUid
+    self.instanceUids = instanceUids
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedSeries>) { sfmedir__v1__listed_series__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListedSeries, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&seriesUid, &c.series_uid)
+    try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
+  }
+}
+
+public struct StoredStudy: WireMessage, Equatable {
+  public var files: UInt64 = 0
+  public var isIntact: Bool = false
+  public var differences: UInt32 = 0
+  public var instances: [InstanceState] = []
+  public var removed: Bool = false
+  public var removedSeries: [String] = []
+
+  public init() {}
+  public init(
+    files: UInt64 = 0, isIntact: Bool = false, differences: UInt32 = 0,
+    instances: [InstanceState] = [], removed: Bool = false, removedSeries: [String] = []
+  ) {
+    self.files = files
+    self.isIntact = isIntact
+    self.differences = differences
+    self.instances = instances
+    self.removed = removed
+    self.removedSeries = removedSeries
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredStudy>) { sfmedir__v1__stored_study__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredStudy, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&files, &c.files)
+    try a.copy(&isIntact, &c.is_intact)
+    try a.copy(&differences, &c.differences)
+    try a.copy(&instances, &c.instances, &c.n_instances)
+    try a.copy(&removed, &c.removed)
+    try a.copy(&removedSeries, &c.removed_series, &c.n_removed_series)
   }
 }
 
@@ -537,17 +598,22 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
   public var seriesUid: String = ""
   public var studies: [ListedStudy] = []
   public var spool: SpoolQuestion?
+  public var compared: [ListedStudy] = []
+  public var readsContent: Bool = false
 
   public init() {}
   public init(
     instanceUids: [String] = [], studyUid: String = "", seriesUid: String = "",
-    studies: [ListedStudy] = [], spool: SpoolQuestion? = nil
+    studies: [ListedStudy] = [], spool: SpoolQuestion? = nil, compared: [ListedStudy] = [],
+    readsContent: Bool = false
   ) {
     self.instanceUids = instanceUids
     self.studyUid = studyUid
     self.seriesUid = seriesUid
     self.studies = studies
     self.spool = spool
+    self.compared = compared
+    self.readsContent = readsContent
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesRequest>) { sfmedir__v1__check_instances_request__init(c) }
@@ -557,6 +623,8 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
     try a.copy(&seriesUid, &c.series_uid)
     try a.copy(&studies, &c.studies, &c.n_studies)
     try a.copy(&spool, &c.spool)
+    try a.copy(&compared, &c.compared, &c.n_compared)
+    try a.copy(&readsContent, &c.reads_content)
   }
 }
 
@@ -639,17 +707,19 @@ public struct CheckInstancesReply: WireMessage, Equatable {
   public var removed: Bool = false
   public var barredStudies: [StoreReply] = []
   public var spool: SpoolAnswer?
+  public var compared: [StoredStudy] = []
 
   public init() {}
   public init(
     instances: [InstanceState] = [], bucketLagMilliseconds: UInt64 = 0, removed: Bool = false,
-    barredStudies: [StoreReply] = [], spool: SpoolAnswer? = nil
+    barredStudies: [StoreReply] = [], spool: SpoolAnswer? = nil, compared: [StoredStudy] = []
   ) {
     self.instances = instances
     self.bucketLagMilliseconds = bucketLagMilliseconds
     self.removed = removed
     self.barredStudies = barredStudies
     self.spool = spool
+    self.compared = compared
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesReply>) { sfmedir__v1__check_instances_reply__init(c) }
@@ -659,6 +729,7 @@ public struct CheckInstancesReply: WireMessage, Equatable {
     try a.copy(&removed, &c.removed)
     try a.copy(&barredStudies, &c.barred_studies, &c.n_barred_studies)
     try a.copy(&spool, &c.spool)
+    try a.copy(&compared, &c.compared, &c.n_compared)
   }
 }
 
@@ -668,17 +739,19 @@ public struct InstanceState: WireMessage, Equatable {
   public var classUid: String = ""
   public var erased: Bool = false
   public var removed: Bool = false
+  public var differences: UInt32 = 0
 
   public init() {}
   public init(
     stored: Bool = false, intact: Bool = false, classUid: String = "", erased: Bool = false,
-    removed: Bool = false
+    removed: Bool = false, differences: UInt32 = 0
   ) {
     self.stored = stored
     self.intact = intact
     self.classUid = classUid
     self.erased = erased
     self.removed = removed
+    self.differences = differences
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__InstanceState>) { sfmedir__v1__instance_state__init(c) }
@@ -688,6 +761,7 @@ public struct InstanceState: WireMessage, Equatable {
     try a.copy(&classUid, &c.class_uid)
     try a.copy(&erased, &c.erased)
     try a.copy(&removed, &c.removed)
+    try a.copy(&differences, &c.differences)
   }
 }
 
@@ -1190,6 +1264,155 @@ public struct ChangePatientsRequest: WireMessage, Equatable {
   }
 }
 
+public struct HoldRequest: WireMessage, Equatable {
+  public var targets: [SubjectTarget] = []
+  public var reason: String = ""
+
+  public init() {}
+  public init(
+    targets: [SubjectTarget] = [], reason: String = ""
+  ) {
+    self.targets = targets
+    self.reason = reason
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HoldRequest>) { sfmedir__v1__hold_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HoldRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&targets, &c.targets, &c.n_targets)
+    try a.copy(&reason, &c.reason)
+  }
+}
+
+public struct DueQuestion: WireMessage, Equatable {
+  public var all: Bool = false
+  public var studyIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    all: Bool = false, studyIDs: [[UInt8]] = []
+  ) {
+    self.all = all
+    self.studyIDs = studyIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DueQuestion>) { sfmedir__v1__due_question__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DueQuestion, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&all, &c.all)
+    try a.copy(&studyIDs, &c.study_ids, &c.n_study_ids)
+  }
+}
+
+public struct RetentionRequest: WireMessage, Equatable {
+  public enum Act: Equatable, Sendable {
+    case listRules(Empty)
+    case listHolds(Empty)
+    case setRule(RetentionRule)
+    case removeRule(String)
+    case hold(HoldRequest)
+    case release(String)
+    case due(DueQuestion)
+    case erasure(ErasureOrder)
+    case confirmedDay(UInt32)
+  }
+
+  public var command: [UInt8] = []
+  public var act: Act?
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], act: Act? = nil
+  ) {
+    self.command = command
+    self.act = act
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RetentionRequest>) { sfmedir__v1__retention_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RetentionRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    if a.encodes {
+      switch act {
+      case .listRules(let v):
+        c.act_case.rawValue = 2
+        c.list_rules = v.wire(in: a)
+      case .listHolds(let v):
+        c.act_case.rawValue = 3
+        c.list_holds = v.wire(in: a)
+      case .setRule(let v):
+        c.act_case.rawValue = 4
+        c.set_rule = v.wire(in: a)
+      case .removeRule(let v):
+        c.act_case.rawValue = 5
+        c.remove_rule = v.wire(in: a)
+      case .hold(let v):
+        c.act_case.rawValue = 6
+        c.hold = v.wire(in: a)
+      case .release(let v):
+        c.act_case.rawValue = 7
+        c.release = v.wire(in: a)
+      case .due(let v):
+        c.act_case.rawValue = 8
+        c.due = v.wire(in: a)
+      case .erasure(let v):
+        c.act_case.rawValue = 9
+        c.erasure = v.wire(in: a)
+      case .confirmedDay(let v):
+        c.act_case.rawValue = 10
+        c.confirmed_day = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.act_case.rawValue {
+      case 2: act = .listRules(try .init(wire: c.list_rules, in: a))
+      case 3: act = .listHolds(try .init(wire: c.list_holds, in: a))
+      case 4: act = .setRule(try .init(wire: c.set_rule, in: a))
+      case 5: act = .removeRule(try .init(wire: c.remove_rule, in: a))
+      case 6: act = .hold(try .init(wire: c.hold, in: a))
+      case 7: act = .release(try .init(wire: c.release, in: a))
+      case 8: act = .due(try .init(wire: c.due, in: a))
+      case 9: act = .erasure(try .init(wire: c.erasure, in: a))
+      case 10: act = .confirmedDay(.init(wire: c.confirmed_day, in: a))
+      default: break
+      }
+    }
+  }
+}
+
+public struct RetentionReply: WireMessage, Equatable {
+  public var rules: [RetentionRule] = []
+  public var holds: [LegalHold] = []
+  public var outcomes: [TargetOutcome] = []
+  public var studies: [StudyRetention] = []
+  public var counts: [RetentionCount] = []
+  public var today: String = ""
+  public var clockToday: String = ""
+
+  public init() {}
+  public init(
+    rules: [RetentionRule] = [], holds: [LegalHold] = [], outcomes: [TargetOutcome] = [],
+    studies: [StudyRetention] = [], counts: [RetentionCount] = [], today: String = "",
+    clockToday: String = ""
+  ) {
+    self.rules = rules
+    self.holds = holds
+    self.outcomes = outcomes
+    self.studies = studies
+    self.counts = counts
+    self.today = today
+    self.clockToday = clockToday
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RetentionReply>) { sfmedir__v1__retention_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RetentionReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&rules, &c.rules, &c.n_rules)
+    try a.copy(&holds, &c.holds, &c.n_holds)
+    try a.copy(&outcomes, &c.outcomes, &c.n_outcomes)
+    try a.copy(&studies, &c.studies, &c.n_studies)
+    try a.copy(&counts, &c.counts, &c.n_counts)
+    try a.copy(&today, &c.today)
+    try a.copy(&clockToday, &c.clock_today)
+  }
+}
+
 public struct ChangeSelection: WireMessage, Equatable {
   public var target: SubjectTarget?
   public var commandDigits: String = ""
@@ -1543,6 +1766,9 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var encoderProblem: String = ""
   public var seriesToDerive: UInt64 = 0
   public var pixels: PixelStatus?
+  public var findings: FindingsReply?
+  public var sentenceModel: String = ""
+  public var reportsToEmbed: UInt64 = 0
   public var furtherEncoders: [EncoderStatus] = []
 
   public init() {}
@@ -1553,7 +1779,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
-    pixels: PixelStatus? = nil, furtherEncoders: [EncoderStatus] = []
+    pixels: PixelStatus? = nil, findings: FindingsReply? = nil, sentenceModel: String = "",
+    reportsToEmbed: UInt64 = 0, furtherEncoders: [EncoderStatus] = []
   ) {
     self.node = node
     self.role = role
@@ -1576,6 +1803,9 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.encoderProblem = encoderProblem
     self.seriesToDerive = seriesToDerive
     self.pixels = pixels
+    self.findings = findings
+    self.sentenceModel = sentenceModel
+    self.reportsToEmbed = reportsToEmbed
     self.furtherEncoders = furtherEncoders
   }
 
@@ -1602,6 +1832,9 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&encoderProblem, &c.encoder_problem)
     try a.copy(&seriesToDerive, &c.series_to_derive)
     try a.copy(&pixels, &c.pixels)
+    try a.copy(&findings, &c.findings)
+    try a.copy(&sentenceModel, &c.sentence_model)
+    try a.copy(&reportsToEmbed, &c.reports_to_embed)
     try a.copy(&furtherEncoders, &c.further_encoders, &c.n_further_encoders)
   }
 }
@@ -1729,12 +1962,15 @@ public struct HeadQuestion: WireMessage, Equatable {
   public var pooled: PooledSums?
   public var termsDigest: [UInt8] = []
   public var campaign: String = ""
+  public var kind: String = ""
+  public var words: [String] = []
 
   public init() {}
   public init(
     label: String = "", classes: [String] = [], encoder: String = "", maximumPictures: UInt32 = 0,
     minimumPatients: UInt32 = 0, minimumClassPatients: UInt32 = 0, wantsMoments: Bool = false,
-    pooled: PooledSums? = nil, termsDigest: [UInt8] = [], campaign: String = ""
+    pooled: PooledSums? = nil, termsDigest: [UInt8] = [], campaign: String = "", kind: String = "",
+    words: [String] = []
   ) {
     self.label = label
     self.classes = classes
@@ -1746,6 +1982,8 @@ public struct HeadQuestion: WireMessage, Equatable {
     self.pooled = pooled
     self.termsDigest = termsDigest
     self.campaign = campaign
+    self.kind = kind
+    self.words = words
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadQuestion>) { sfmedir__v1__head_question__init(c) }
@@ -1760,6 +1998,8 @@ public struct HeadQuestion: WireMessage, Equatable {
     try a.copy(&pooled, &c.pooled)
     try a.copy(&termsDigest, &c.terms_digest)
     try a.copy(&campaign, &c.campaign)
+    try a.copy(&kind, &c.kind)
+    try a.copy(&words, &c.words, &c.n_words)
   }
 }
 
@@ -1796,12 +2036,13 @@ public struct HeadAnswer: WireMessage, Equatable {
   public var margin: UInt64 = 0
   public var isRecorded: Bool = false
   public var held: UInt64 = 0
+  public var allPictures: UInt32 = 0
 
   public init() {}
   public init(
     pictures: [UInt32] = [], unlabelled: UInt64 = 0, withheld: UInt64 = 0, obstacle: String = "",
     queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0, margin: UInt64 = 0,
-    isRecorded: Bool = false, held: UInt64 = 0
+    isRecorded: Bool = false, held: UInt64 = 0, allPictures: UInt32 = 0
   ) {
     self.pictures = pictures
     self.unlabelled = unlabelled
@@ -1813,6 +2054,7 @@ public struct HeadAnswer: WireMessage, Equatable {
     self.margin = margin
     self.isRecorded = isRecorded
     self.held = held
+    self.allPictures = allPictures
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadAnswer>) { sfmedir__v1__head_answer__init(c) }
@@ -1827,6 +2069,7 @@ public struct HeadAnswer: WireMessage, Equatable {
     try a.copy(&margin, &c.margin)
     try a.copy(&isRecorded, &c.is_recorded)
     try a.copy(&held, &c.held)
+    try a.copy(&allPictures, &c.all_pictures)
   }
 }
 
@@ -1886,6 +2129,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/ChangePatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let review = Method<ReviewRequest, ReviewReply>(
     "sfmedir.v1.ImageOwner/Review", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let retention = Method<RetentionRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/Retention", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let setLabels = Method<LabelRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/SetLabels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let history = Method<ChangeSelection, HistoryReply>(

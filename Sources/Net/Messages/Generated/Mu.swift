@@ -131,6 +131,7 @@ public struct SeriesFilter: WireMessage, Equatable {
   public var ids: [[UInt8]] = []
   public var find: String = ""
   public var attributes: [AttributeCondition] = []
+  public var verdicts: [String] = []
 
   public init() {}
   public init(
@@ -139,7 +140,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil, since: UInt32 = 0,
     until: UInt32 = 0, text: String = "", consented: Bool = false, searchable: Bool = false,
     fragments: [String] = [], ids: [[UInt8]] = [], find: String = "",
-    attributes: [AttributeCondition] = []
+    attributes: [AttributeCondition] = [], verdicts: [String] = []
   ) {
     self.modalities = modalities
     self.planes = planes
@@ -160,6 +161,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     self.ids = ids
     self.find = find
     self.attributes = attributes
+    self.verdicts = verdicts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
@@ -183,6 +185,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     try a.copy(&ids, &c.ids, &c.n_ids)
     try a.copy(&find, &c.find)
     try a.copy(&attributes, &c.attributes, &c.n_attributes)
+    try a.copy(&verdicts, &c.verdicts, &c.n_verdicts)
   }
 }
 
@@ -269,12 +272,13 @@ public struct SeriesEntry: WireMessage, Equatable {
   public var clauses: [String] = []
   public var searchedLiterally: Bool = false
   public var features: [SliceFeatures] = []
+  public var clauseVerdicts: [String] = []
 
   public init() {}
   public init(
     central: FileEntry? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
     labels: [Label] = [], collections: [String] = [], clauses: [String] = [],
-    searchedLiterally: Bool = false, features: [SliceFeatures] = []
+    searchedLiterally: Bool = false, features: [SliceFeatures] = [], clauseVerdicts: [String] = []
   ) {
     self.central = central
     self.files = files
@@ -285,6 +289,7 @@ public struct SeriesEntry: WireMessage, Equatable {
     self.clauses = clauses
     self.searchedLiterally = searchedLiterally
     self.features = features
+    self.clauseVerdicts = clauseVerdicts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesEntry>) { sfmedir__v1__series_entry__init(c) }
@@ -298,6 +303,52 @@ public struct SeriesEntry: WireMessage, Equatable {
     try a.copy(&clauses, &c.clauses, &c.n_clauses)
     try a.copy(&searchedLiterally, &c.searched_literally)
     try a.copy(&features, &c.features, &c.n_features)
+    try a.copy(&clauseVerdicts, &c.clause_verdicts, &c.n_clause_verdicts)
+  }
+}
+
+public struct ApartSeries: WireMessage, Equatable {
+  public var reason: String = ""
+  public var series: SeriesEntry?
+
+  public init() {}
+  public init(
+    reason: String = "", series: SeriesEntry? = nil
+  ) {
+    self.reason = reason
+    self.series = series
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ApartSeries>) { sfmedir__v1__apart_series__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ApartSeries, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reason, &c.reason)
+    try a.copy(&series, &c.series)
+  }
+}
+
+public struct ApartCounts: WireMessage, Equatable {
+  public var suspected: UInt64 = 0
+  public var unknown: UInt64 = 0
+  public var hasSentenceModel: Bool = false
+  public var unembedded: UInt64 = 0
+
+  public init() {}
+  public init(
+    suspected: UInt64 = 0, unknown: UInt64 = 0, hasSentenceModel: Bool = false,
+    unembedded: UInt64 = 0
+  ) {
+    self.suspected = suspected
+    self.unknown = unknown
+    self.hasSentenceModel = hasSentenceModel
+    self.unembedded = unembedded
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ApartCounts>) { sfmedir__v1__apart_counts__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ApartCounts, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&suspected, &c.suspected)
+    try a.copy(&unknown, &c.unknown)
+    try a.copy(&hasSentenceModel, &c.has_sentence_model)
+    try a.copy(&unembedded, &c.unembedded)
   }
 }
 
@@ -324,6 +375,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var pseudonymised: Bool = false
   public var purpose: Purpose = Purpose(rawValue: 0)
   public var withOmissions: Bool = false
+  public var withApart: Bool = false
 
   public init() {}
   public init(
@@ -331,7 +383,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
     ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
     pseudonymised: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
-    withOmissions: Bool = false
+    withOmissions: Bool = false, withApart: Bool = false
   ) {
     self.filter = filter
     self.limit = limit
@@ -345,6 +397,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.pseudonymised = pseudonymised
     self.purpose = purpose
     self.withOmissions = withOmissions
+    self.withApart = withApart
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -361,6 +414,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&purpose, &c.purpose)
     try a.copy(&withOmissions, &c.with_omissions)
+    try a.copy(&withApart, &c.with_apart)
   }
 }
 
@@ -410,12 +464,15 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public var omittedFiles: UInt64 = 0
   public var omissions: [Omission] = []
   public var coverage: AttributeCoverage?
+  public var apart: [ApartSeries] = []
+  public var apartCounts: ApartCounts?
 
   public init() {}
   public init(
     items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
     listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0,
-    omissions: [Omission] = [], coverage: AttributeCoverage? = nil
+    omissions: [Omission] = [], coverage: AttributeCoverage? = nil, apart: [ApartSeries] = [],
+    apartCounts: ApartCounts? = nil
   ) {
     self.items = items
     self.next = next
@@ -425,6 +482,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     self.omittedFiles = omittedFiles
     self.omissions = omissions
     self.coverage = coverage
+    self.apart = apart
+    self.apartCounts = apartCounts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
@@ -437,6 +496,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     try a.copy(&omittedFiles, &c.omitted_files)
     try a.copy(&omissions, &c.omissions, &c.n_omissions)
     try a.copy(&coverage, &c.coverage)
+    try a.copy(&apart, &c.apart, &c.n_apart)
+    try a.copy(&apartCounts, &c.apart_counts)
   }
 }
 
@@ -599,6 +660,7 @@ public struct QuerySummary: WireMessage, Equatable {
   public var filesToRecode: UInt64 = 0
   public var asOfMilliseconds: UInt64 = 0
   public var coverage: AttributeCoverage?
+  public var findings: FindingGroups?
   public var notCompared: NotCompared?
 
   public init() {}
@@ -608,7 +670,7 @@ public struct QuerySummary: WireMessage, Equatable {
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
     query: FileMetadata? = nil, preview: Preview? = nil, encoder: String = "", fileID: [UInt8] = [],
     filesToRecode: UInt64 = 0, asOfMilliseconds: UInt64 = 0, coverage: AttributeCoverage? = nil,
-    notCompared: NotCompared? = nil
+    findings: FindingGroups? = nil, notCompared: NotCompared? = nil
   ) {
     self.byCode = byCode
     self.remarks = remarks
@@ -626,6 +688,7 @@ public struct QuerySummary: WireMessage, Equatable {
     self.filesToRecode = filesToRecode
     self.asOfMilliseconds = asOfMilliseconds
     self.coverage = coverage
+    self.findings = findings
     self.notCompared = notCompared
   }
 
@@ -647,6 +710,7 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&filesToRecode, &c.files_to_recode)
     try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
     try a.copy(&coverage, &c.coverage)
+    try a.copy(&findings, &c.findings)
     try a.copy(&notCompared, &c.not_compared)
   }
 }
@@ -738,6 +802,7 @@ public struct QueryResult: WireMessage, Equatable {
   public var patientID: [UInt8] = []
   public var group: String = ""
   public var part: Label?
+  public var clause: String = ""
 
   public init() {}
   public init(
@@ -746,7 +811,7 @@ public struct QueryResult: WireMessage, Equatable {
     problem: String = "", likeness: Likeness = Likeness(rawValue: 0), similarity: UInt32 = 0,
     frameNumber: UInt32 = 0, series: SeriesEntry? = nil, slice: UInt64 = 0, preview: Preview? = nil,
     seriesID: [UInt8] = [], studyID: [UInt8] = [], patientID: [UInt8] = [], group: String = "",
-    part: Label? = nil
+    part: Label? = nil, clause: String = ""
   ) {
     self.rank = rank
     self.distance = distance
@@ -767,6 +832,7 @@ public struct QueryResult: WireMessage, Equatable {
     self.patientID = patientID
     self.group = group
     self.part = part
+    self.clause = clause
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryResult>) { sfmedir__v1__query_result__init(c) }
@@ -790,6 +856,7 @@ public struct QueryResult: WireMessage, Equatable {
     try a.copy(&patientID, &c.patient_id)
     try a.copy(&group, &c.group)
     try a.copy(&part, &c.part)
+    try a.copy(&clause, &c.clause)
   }
 }
 
@@ -1247,6 +1314,8 @@ public struct SiteHealthReply: WireMessage, Equatable {
 
 /// Methods of the service ImageUser.
 public enum ImageUserMethods {
+  public static let getGrowth = Method<Empty, GrowthReply>(
+    "sfmedir.v1.ImageUser/GetGrowth", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let syncSettings = Method<SiteSettings, SiteSettings>(
     "sfmedir.v1.ImageUser/SyncSettings", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let keepQuery = Method<KeepQueryHeader, KeptQuery>(
@@ -1257,6 +1326,8 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/GetLists", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let changeList = Method<ChangeListRequest, CaseList>(
     "sfmedir.v1.ImageUser/ChangeList", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let findings = Method<FindingsRequest, FindingsReply>(
+    "sfmedir.v1.ImageUser/Findings", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let similar = Method<SimilarHeader, SimilarHeader>(
     "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let queryImages = Method<QueryImagesHeader, QueryReply>(

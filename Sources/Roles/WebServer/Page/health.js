@@ -1,7 +1,9 @@
 // Whether the archive is safe: the answers of 'sfmedir status'. This view changes nothing.
 import { get, session } from "/api.js";
 import { $, button, counted, fill, h, moment, place, table } from "/dom.js";
+import { forecast } from "/forecast.js";
 import { sheet } from "/lists.js";
+import { mirrorSection } from "/mirror.js";
 
 const REFRESH_MILLISECONDS = 5000;
 const BACKLOGS = {
@@ -9,6 +11,7 @@ const BACKLOGS = {
   shadows_without_slave: "Shadows that wait for a slave",
   files_to_index: "Files to index",
   files_to_embed: "Files to embed",
+  reports_to_embed: "Series whose reports are not yet compared by meaning",
   series_to_derive: "Series whose attributes are not searchable yet",
   series_to_check: "Series whose pixels wait for their check",
   files_to_recode: "Files to code with the new model",
@@ -81,10 +84,12 @@ function draw(state) {
     h("div.answers", answers(state)),
     h("h2", "Alarms and faults"),
     todo.length ? todo : h("p.muted", "None is known."),
+    state.mirrors.map(mirrorSection),
     state.slaves.length > 0 && [
       h("h2", "Slaves"),
       table(["Slave", "State", "Fill", "Stored", "Free"], state.slaves.map(slaveRow)),
     ],
+    forecast(state, size),
     state.pixel_limitation && [
       h("h2", "Pictures without names"),
       h("p", `Only original CT, MR and PET slices leave, because ${state.pixel_limitation}.`),
