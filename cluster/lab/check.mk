@@ -146,6 +146,12 @@ reader: python ## measure uploads while bombs and crashing files arrive; FILES=m
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/reader $(addprefix --hostile=,$(FILES))
 
+encoders: python ## compare published encoders with transformers, and run two in one cluster
+	@cluster/install-dependencies.sh chromium fonts-liberation
+	@cluster/lab/conda-environment.sh .build-servers/transformers pytorch-cpu torchvision transformers
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/encoders
+
 # Only the two ONNX files of this package are used, and their digests are those of the hub's.
 WEIGHTS = .build-servers/text-detector
 pixels: python ## test the search for text and heads, and painting; DATA= SERIES= STEPS=short

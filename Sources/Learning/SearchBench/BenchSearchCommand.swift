@@ -1,19 +1,23 @@
 import ArgumentParser
 import Base
+import ClusterClient
 import DevCluster
 import HashTraining
 import ImageEncoder
 import Inference
+import Messages
 import ModelCommands
 import Processes
 import Similarity
+import SiteClient
 import Terminal
 
-/// The command `sfmedir-learn bench search`, which measures the search without a cluster.
-package struct BenchSearchCommand: ToolCommand {
+/// The command `sfmedir-learn bench search`, which measures the search, or compares two encoders.
+package struct BenchSearchCommand: ClusterCommand {
   package static let configuration = CommandConfiguration(
     commandName: "search",
-    abstract: "Measure the quality and speed of the search on your pictures, without a cluster.",
+    abstract:
+      "Measure the quality and speed of the search on your pictures, or compare two encoders.",
     discussion: """
       DIR has manifest.csv, or folders with one each. All pictures form one database. The \
       manifest needs the column path. A result is right if it has the query's class; without that \
@@ -24,7 +28,12 @@ package struct BenchSearchCommand: ToolCommand {
       P@10 is the share of right results among the ten nearest other patients. Embedding takes \
       about a minute for 500 pictures on one core, and an attack 10 seconds.
 
+      --compare shows for each finding how well the present encoder and another one predict what \
+      reports affirm. It reads your site's latest cases with a report into memory, and changes \
+      nothing. With --data it needs no cluster, but the manifest needs the column report.
+
       EXAMPLE
+        sfmedir-learn bench search --compare chest.safetensors --modality DX
         sfmedir-learn bench search --data pictures/
         sfmedir-learn bench search --data tumours/ --attacks 100 --cache embeddings/
 
@@ -36,12 +45,15 @@ package struct BenchSearchCommand: ToolCommand {
       attack_robust_clean, attack_robust, attack_clean, attack_unguarded, \
       attack_guarded, attack_no_labels, attack_alarms; then one line {"type":"search"} with \
       model, encoder, encode_ms, query_ms_1m, robust_ms_1m, open_seconds_1m, memory_mib_1m. \
-      With --recall, only {"type":"recall"} with pictures, recall, scaled_recall, scaled_reads.
+      With --recall, only {"type":"recall"} with pictures, recall, scaled_recall, scaled_reads. \
+      With --compare, a line {"type":"finding"} for each with name, with, without, present_auroc, \
+      other_auroc, better; then {"type":"comparison"} with pictures, left_out, and present and \
+      other (encoder, version, mean_auroc, offered_findings, encode_ms).
 
-      Exit codes: 0 done; 65 invalid manifest or model; 66 no such folder.
+      Exit codes: 0 done; 65 invalid manifest or model, or too few reports; 66 no such folder.
       """)
 
-  @OptionGroup package var outputOptions: OutputOptions
+  @OptionGroup package var connection: ConnectionOptions
 
   @Option(
     help: ArgumentHelp("A folder with a manifest; repeatable.", valueName: "dir"),
@@ -65,6 +77,15 @@ package struct BenchSearchCommand: ToolCommand {
 
   @Flag(help: "Only compare the search in two stages with the exact scan.")
   var recall = false
+
+  @Option(help: ArgumentHelp("Compare this encoder with the present one.", valueName: "file"))
+  var compare: String?
+
+  @Option(help: ArgumentHelp("With --compare: only these, such as DX,CR.", valueName: "list"))
+  var modality: [String] = []
+
+  @Option(help: ArgumentHelp("With --compare: the most cases (default: 1000).", valueName: "count"))
+  var cases: Int?
 
   private static let names: KeyValuePairs<SearchEvaluation.Figure, String> = [
     .chance: "P@10 by chance", .byCode: "P@10 with --by-code", .robust: "P@10 with --robust",
@@ -95,6 +116,16 @@ package struct BenchSearchCommand: ToolCommand {
   package func validate() throws {
     try (0...1000).check(attacks, of: "--attacks")
     if recall, data.isEmpty { throw ValidationError("--recall needs --data.") }
+    try (20...20_000).check(cases, of: "--cases")
+    if compare == nil, cases != nil || !modality.isEmpty {
+      throw ValidationError("--cases and --modality need --compare.")
+    }
+    if compare != nil, recall || attacks > 0 || cache != nil {
+      throw ValidationError("--compare takes neither --recall, --attacks nor --cache.")
+    }
+    if !modality.isEmpty, !data.isEmpty {
+      throw ValidationError("--modality selects stored cases, so it takes no --data.")
+    }
   }
 
   package func execute(_ output: Output) async throws -> ExitStatus {
@@ -105,6 +136,7 @@ package struct BenchSearchCommand: ToolCommand {
       encoderPath =
         Runtime.disk.exists(EncoderSource.standardPath) ? EncoderSource.standardPath : ""
     }
+    if let compare { return try await compareEncoders([encoderPath ?? "", compare], output) }
     if let cache { try Runtime.disk.createDirectories(cache, mode: 0o700) }
     return try await runLongJob { [encoderPath] in
       let path = try DefaultModel.find(
@@ -121,6 +153,35 @@ package struct BenchSearchCommand: ToolCommand {
       report.show("processor time on one core", to: output)
       return .success
     }
+  }
+
+  /// - Parameter paths: the files of the present encoder and of the other one.
+  private func compareEncoders(_ paths: [String], _ output: Output) async throws -> ExitStatus {
+    guard !paths[0].isEmpty else {
+      throw CommandFailure(.badInput, "--compare needs a present encoder; name it with --encoder")
+    }
+    let encoders = try await runLongJob { try paths.map(Self.encoder(in:)) }
+    let limit = cases ?? 1000
+    let reported: ReportedCases
+    if data.isEmpty {
+      let site = try await connection.site(.imageUser, output)
+      let modalities = modality.flatMap { $0.uppercased().split { ", ".contains($0) } }
+        .map(String.init)
+      let user = try await site.health().user ?? NodeStatusReply()
+      let own = user.furtherEncoders.first { $0.modalities.contains(where: modalities.contains) }
+      if case let version = own?.version ?? user.encoderVersion, version != encoders[0].version {
+        output.remark(
+          "warning: the cluster does not use \(printable(paths[0])) for these pictures;"
+            + " --encoder names the present file")
+      }
+      reported = try await ReportedCases(
+        of: site, named: site.person.site, modalities: modalities, limit: limit)
+    } else {
+      reported = try await blocking { try ReportedCases(folders: data, limit: limit) }
+    }
+    try await EncoderComparison(encoders[0], with: encoders[1], on: reported, output)
+      .show(to: output)
+    return .success
   }
 
   private func showRecall(_ networks: SearchNetworks, _ output: Output) throws -> ExitStatus {

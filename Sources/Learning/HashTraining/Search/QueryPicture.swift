@@ -16,7 +16,10 @@ struct QueryPicture: Sendable {
 
   /// Reads the middle frame of a file. Returns nil if the file has no picture that searches find.
   init?(path: String) throws {
-    let bytes = try Runtime.disk.read(path, maximumBytes: 1 << 30)
+    self.init(file: try Runtime.disk.read(path, maximumBytes: 1 << 30))
+  }
+
+  init?(file bytes: [UInt8]) {
     guard let file = try? PictureFile(bytes), let frame = try? file.frame(file.middleFrame),
       frame.exclusion == nil
     else { return nil }

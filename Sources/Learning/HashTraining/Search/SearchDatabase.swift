@@ -188,7 +188,7 @@ package struct SearchNetworks: Sendable {
   /// An encoder for the evaluation, which runs in this process or on an inference server.
   package struct Encoder: Sendable {
     package let name: String
-    let version: String
+    package let version: String
     let input: EncoderInput
     let spread: Double
     let encode: @Sendable ([UInt8]) throws -> EncodedPicture?
@@ -216,6 +216,17 @@ package struct SearchNetworks: Sendable {
         EncodedPicture(tokens: network.tokens(of: $0), sizes)
       }
       self.model = model
+    }
+
+    /// Embeds the middle frame of each file, on all processors. A file without a picture that
+    /// searches find gives nil.
+    package func embeddings(ofFiles files: [[UInt8]]) throws -> [(Embedding, time: Duration)?] {
+      try concurrently(files.count) { number in
+        guard let picture = QueryPicture(file: files[number]) else { return nil }
+        let pixels = input.pixels(of: ShownImage(planes: picture.planes))
+        let start = Instant.now
+        return try encode(pixels).map { ($0.embedding, .now - start) }
+      }
     }
   }
 
