@@ -92,6 +92,9 @@ import Testing
     _ = try await fixture.site.store(slices, encoder: ofCT)
     #expect(try await left("MR") == NotCompared(maskSeries: 1))
     #expect(try await left("CT") == NotCompared(betweenKeySlices: true))
+    try await fixture.site.withhold("ID-1")
+    let browsed = try await fixture.search(file(0, "MR")) { $0.purpose = .browsing }
+    #expect(browsed.summary.notCompared == NotCompared())
     await fixture.stop()
   }
 

@@ -65,6 +65,10 @@ struct EncoderSurvey: Sendable {
       state.withLock { $0.goesOn = true }
       return 0
     }
+    guard owner.models.encoders.problem.isEmpty else {
+      state.withLock { $0.goesOn = false }
+      return 0
+    }
     let series = state.withLock { state in
       if state.untried.isEmpty { state.untried = Array(state.wrong.keys) }
       defer { state.untried.removeLast(min(state.untried.count, Self.seriesInStep)) }

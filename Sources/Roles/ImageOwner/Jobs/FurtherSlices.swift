@@ -14,6 +14,7 @@ struct FurtherSlices: Sendable {
     var failures = 0
     /// Whether the embeddings may be wrong even if no descriptor is missing.
     var choosesAgain: Bool
+    var awaitsServer = false
   }
 
   private struct State {
@@ -30,6 +31,8 @@ struct FurtherSlices: Sendable {
 
   private static let maximumWaiting = 100_000
   private static let maximumAttempts = 5
+  /// The attempts while masters or slaves are unreachable, which is no fault of the series.
+  private static let attemptsInOutage = 1000
 
   init(folder: String?) { self.folder = folder }
 
@@ -99,15 +102,21 @@ struct FurtherSlices: Sendable {
   func describe(at owner: ImageOwner) async throws {
     await readFolder()
     for series in state.withLock({ Array($0.waiting.keys) }) {
-      guard let work = state.withLock({ $0.waiting.removeValue(forKey: series) }) else { continue }
+      // A retry waits until the inference server works again.
+      let hasServers = owner.models.encoders.problem.isEmpty
+      let taken = state.withLock {
+        hasServers || $0.waiting[series]?.awaitsServer == false
+          ? $0.waiting.removeValue(forKey: series) : nil
+      }
+      guard var work = taken else { continue }
       do { try await describe(series, at: owner, choosesAgain: work.choosesAgain) } catch {
         try Task.checkCancellation()
-        // An outage of the masters or of an inference server is no fault of the series.
-        let isOutage = error is InferenceError || RPCError(answering: error).code == .unavailable
-        let failures = work.failures + (isOutage ? 0 : 1)
-        if failures < Self.maximumAttempts {
-          state.withLock { $0.waiting[series] = Work(failures: failures, choosesAgain: true) }
-          if isOutage, !(error is InferenceError) { return }
+        work.choosesAgain = true
+        work.awaitsServer = error is InferenceError
+        if !work.awaitsServer { work.failures += 1 }
+        let isOutage = RPCError(answering: error).code == .unavailable
+        if work.failures < (isOutage ? Self.attemptsInOutage : Self.maximumAttempts) {
+          state.withLock { [work] in $0.waiting[series] = work }
           continue
         }
         owner.logger.warning(
@@ -136,11 +145,11 @@ struct FurtherSlices: Sendable {
     guard hasChanged || objects.contains(where: { !KeySlices.marked(in: $0).isEmpty }) else {
       return
     }
-    if let problem = objects.compactMap({ owner.models.encoders.encoder(for: $0)?.problem }).first {
-      throw problem
-    }
     // The series may have left the backlog of embeddings already.
     _ = try await EmbeddingPass(owner: owner).run(objects.prefix(1).map(\.record))
+    for object in objects {
+      if let problem = owner.models.encoders.encoder(for: object)?.problem { throw problem }
+    }
   }
 }
 

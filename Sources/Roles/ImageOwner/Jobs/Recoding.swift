@@ -57,8 +57,9 @@ extension ImageOwner {
         logger.notice(
           "objects re-coded or embedded", metadata: ["count": "\(done)", "left": "\(left)"])
       }
+      if encoderSurvey.goesOn { return .busy }
       // A series with a file that fails is planned again in each pass, which is no progress.
-      let advances = exchange(&leftBefore, with: left) != left && done > 0 || encoderSurvey.goesOn
+      let advances = exchange(&leftBefore, with: left) != left && done > 0
       stalls = advances || left == 0 ? 0 : stalls + 1
       if stalls > 0, case let count = backlog.withLock({ $0.filesToRecode }), count > 0 {
         throw RPCError(.failedPrecondition, "files that cannot be re-coded: \(count); see the log")

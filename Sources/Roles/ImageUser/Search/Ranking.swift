@@ -128,7 +128,7 @@ extension ImageUser {
       var ranking = ranking
       ranking.summary.coverage = try await index.coverage(of: filter, condition)
       ranking.summary.notCompared = try await index.notCompared(
-        meeting: view.narrowed(condition, to: filter.ids))
+        meeting: view.narrowed(condition, to: filter.ids), withWithheld: access.purpose == .care)
       let query = try await query.embedded(for: header, condition, in: view)
       return try await IndexSearch(query, header, condition, view, snapshot).completed(ranking)
     }
