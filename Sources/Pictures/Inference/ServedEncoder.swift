@@ -34,6 +34,7 @@ public struct ServedEncoder: Sendable {
   /// The largest accepted change of the test picture's embedding, relative to the spread. Other
   /// processors and half precision move it by less.
   private static let tolerance = 0.002
+  private static let furtherKey = "further_probes"
 
   public static func isURL(_ text: String) -> Bool {
     text.hasPrefix("http://") || text.hasPrefix("https://")
@@ -53,7 +54,7 @@ public struct ServedEncoder: Sendable {
       case .object(let model) = all["model"], let name = model.string("name"),
       case .object(let input) = model["input"], case .object(let output) = model["output"],
       let spread = Double(model["spread"]?.text ?? ""), (0.001...100).contains(spread),
-      let embeddings = Self.probes(in: model)
+      let embeddings = Self.probes(in: model, of: all)
     else { throw .unusable("its file is damaged; 'sfmedir admin model fetch URL' writes it") }
     self.file = file
     self.name = name
@@ -68,8 +69,9 @@ public struct ServedEncoder: Sendable {
     probes = Locked((embeddings, 0))
   }
 
-  private static func probes(in model: JSONObject) -> [Embedding]? {
-    let further = (model.string("further_probes") ?? "").split(separator: " ").map(String.init)
+  private static func probes(in model: JSONObject, of file: JSONObject) -> [Embedding]? {
+    let stated = model.string(furtherKey) ?? file.string(furtherKey) ?? ""
+    let further = stated.split(separator: " ").map(String.init)
     let texts = [model.string("probe") ?? ""] + further
     let embeddings = texts.compactMap { [UInt8](hex: $0).flatMap(Embedding.init(bytes:)) }
     return embeddings.count == texts.count ? embeddings : nil
@@ -78,9 +80,13 @@ public struct ServedEncoder: Sendable {
   /// Creates an encoder for the model at a URL such as `https://HOST/v2/models/NAME`. It asks the
   /// inference server for the model's input and output, runs the model on synthetic pictures, and
   /// records the results in ``file``.
-  public init(url given: String, access: ServerAccess = ServerAccess(), transport: Transport? = nil)
-    throws(InferenceError)
-  {
+  ///
+  /// - Parameter earlier: the file that this one replaces. If it describes the same model, the
+  ///   version stays, so that stored embeddings stay comparable.
+  public init(
+    url given: String, access: ServerAccess = ServerAccess(), replacing earlier: [UInt8] = [],
+    transport: Transport? = nil
+  ) throws(InferenceError) {
     let transport = transport ?? access.transport
     let (url, name) = try Self.checked(given)
     let metadata = try Self.ask(url, nil, seconds: 30, transport)
@@ -96,16 +102,26 @@ public struct ServedEncoder: Sendable {
     guard let spread = try? EncoderCalibration.spread(of: answers.map(\.picture.embedding)) else {
       throw .unusable("it gives different pictures the same output")
     }
-    let model: JSONObject = [
+    var model: JSONObject = [
       "name": .string(name), "input": .object(input.json),
       "output": .object([
         "name": .string(output), "shape": .array(answers[0].shape.map { JSONValue($0) }),
       ]),
       "spread": JSONValue(spread), "probe": .string(answers[0].picture.embedding.bytes.hex),
-      "further_probes": .string(
-        answers.dropFirst().map(\.picture.embedding.bytes.hex).joined(separator: " ")),
     ]
-    var file: JSONObject = ["url": .string(url), "model": .object(model)]
+    let further = JSONValue.string(
+      answers.dropFirst().map(\.picture.embedding.bytes.hex).joined(separator: " "))
+    var file: JSONObject = ["url": .string(url)]
+    // The version of the first release covers only one picture.
+    if let old = JSONObject(parsing: earlier), case .object(let known)? = old["model"],
+      known.line == JSONObject(parsing: Array(model.line.utf8))?.line,
+      old[Self.furtherKey] ?? further == further
+    {
+      file[Self.furtherKey] = further
+    } else {
+      model[Self.furtherKey] = further
+    }
+    file["model"] = .object(model)
     access.add(to: &file)
     try self.init(file: Array("\(file.line)\n".utf8), transport: transport)
     do { try verify(seconds: 60) } catch {

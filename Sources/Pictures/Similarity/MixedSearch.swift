@@ -15,7 +15,7 @@ extension Search {
       async throws -> Search
     {
       var scope = query.scope
-      scope.encoders = encoders
+      scope.encoders &= encoders
       let found = try await source(
         CandidateQuery(
           query.descriptor, encoded, examples: examples, in: scope, count: query.count,
@@ -23,27 +23,31 @@ extension Search {
       return Search(found.keepingEmbeddings(of: encoded.slot), for: query.descriptor, in: scope)
     }
     // The first part also has the pictures of all encoders that have not embedded the query.
-    let rest = encoded.others.reduce(UInt16.max) { $0 & ~$1.bit }
+    let rest = ~SearchScope.mask(of: encoded.others.compactMap(\.slot))
     var all = try await part(encoded, among: rest, query.examples)
     for other in encoded.others {
-      all.others.append((try await part(other, among: other.bit, []), other))
+      let own = SearchScope.mask(of: [other.slot ?? 0])
+      all.others.append((try await part(other, among: own, []), other))
     }
     self = all
   }
 
-  /// Returns the slots of the encoders whose pictures are among the nearest by descriptors, that of
-  /// the nearest picture first. Other encoders would get no place, and need not embed the query.
+  /// Returns the slots of the encoders whose pictures are among the nearest by descriptors. Other
+  /// encoders would get no place, and need not embed the query. The encoder with most places is
+  /// first; the k-th place counts 1 / k.
   public func encodersOfNearest(_ limit: Int, oneFor unit: ResultUnit) -> [UInt8] {
     let scan = Scan(pictures, query, nil, scope)
     let ranked = scan.distances.nearest(.descriptors, limit, unit).map { (scan.match($0), $0) }
       .sorted { $0.0 < $1.0 }
-    let last = unit.first(limit, of: ranked.map(\.0)).last
-    var slots: [UInt8] = []
-    for (match, position) in ranked where match <= last ?? match {
+    var seen: Set<UInt64> = []
+    var weights: [UInt8: Double] = [:]
+    for (match, position) in ranked
+    where seen.count < limit && seen.insert(unit.name(of: match)).inserted {
       let (chunk, entry) = pictures.chunk(of: position)
-      if !slots.contains(chunk.places[entry].encoder) { slots.append(chunk.places[entry].encoder) }
+      weights[chunk.places[entry].encoder, default: 0] +=
+        match.isPostponed ? 0 : 1 / Double(seen.count)
     }
-    return slots
+    return weights.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.map(\.key)
   }
 
   /// Ranks the pictures of each encoder, and merges the lists. The distances of two encoders have no
@@ -78,8 +82,11 @@ extension Search {
   }
 }
 
-extension Search.Encoded {
-  fileprivate var bit: UInt16 { 1 << UInt16(slot ?? 0) }
+extension SearchScope {
+  /// Returns the value of ``encoders`` that admits these slots.
+  public static func mask(of slots: some Sequence<UInt8>) -> UInt16 {
+    slots.reduce(0) { $0 | 1 << UInt16($1) }
+  }
 }
 
 extension Search.Weighting {

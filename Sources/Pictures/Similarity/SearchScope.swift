@@ -87,7 +87,7 @@ public struct SearchScope: Sendable {
   /// own series out of the results.
   public var omittedSeries: UInt32?
   /// The encoders whose pictures the search compares. Bit n is set if it admits the slot n.
-  public var encoders = UInt16.max
+  public var encoders: UInt16
   /// The descriptors' distance at or above which a penalised picture without an embedding is last.
   private static let penaltyThreshold: UInt32 = 30_000
 
@@ -100,7 +100,11 @@ public struct SearchScope: Sendable {
   ///   - penalisedTraits: a mask of the flags in ``PictureProperties/traits`` (1 no modality, 2
   ///     head, 4 below the head). A picture with one of these flags ranks last if it is hardly like
   ///     the query.
-  public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, penalisedTraits: UInt8 = 0) {
+  public init(
+    series: SeriesSet? = nil, planes: Set<UInt8>? = nil, penalisedTraits: UInt8 = 0,
+    encoders: UInt16 = .max
+  ) {
+    self.encoders = encoders
     self.series = series
     self.planes = planes?.reduce(0) { $0 | 1 << UInt64($1) } ?? .max
     self.penalisedTraits = penalisedTraits

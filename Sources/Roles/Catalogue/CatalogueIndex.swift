@@ -166,7 +166,11 @@ package actor CatalogueIndex {
       progress.labels.regroup()
     }
     // The object's labels may now belong to the head of another encoder.
-    if encoders.all.count > 1, old?.flags.contains(.toEmbed) == true { progress.labels.regroup() }
+    if encoders.all.count > 1, old?.flags.contains(.toEmbed) == true, !labelStamps.isEmpty,
+      try engine.pictures(of: id).contains(where: { $0.embedding != nil })
+    {
+      progress.labels.regroup()
+    }
     try engine.removePictures(of: id, isKnown: old != nil)
     if old != nil || record == nil { (engine as? PostgreSQLEngine)?.noteRemoval(of: id) }
     if let old { try catalogue.remove(id, old, from: &progress.counts) }
@@ -347,7 +351,7 @@ package actor CatalogueIndex {
       source: try engine.candidates,
       scope: SearchScope(
         series: series, planes: condition.planes,
-        penalisedTraits: condition.penalisedTraits.rawValue))
+        penalisedTraits: condition.penalisedTraits.rawValue, encoders: condition.encoders))
   }
 
   /// Returns the descriptors and embeddings of an object's searchable pictures.

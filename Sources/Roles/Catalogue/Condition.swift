@@ -27,6 +27,8 @@ package struct Condition: Sendable {
   /// The admitted planes, or nil for all. A series can have slices in several planes, so a ranking
   /// checks each slice.
   private(set) var planes: Set<UInt8>?
+  /// The encoders whose pictures a ranking compares, as in `SearchScope.encoders`.
+  package var encoders = UInt16.max
   /// The traits for which a ranking puts a picture last, unless it is alike enough.
   private(set) var penalisedTraits: Traits = []
   /// The places in `groups` of the conditions on derived attributes, each with the facet of the

@@ -12,9 +12,9 @@ private final class EchoServer: Sendable {
 
   func encoder(
     input: String = "[-1,1,32,32]", type: String = "UINT8", output: String = "[1,1024]",
-    url: String = "https://gpu:8080/v2/models/echo"
+    url: String = "https://gpu:8080/v2/models/echo", replacing earlier: [UInt8] = []
   ) throws -> ServedEncoder {
-    try ServedEncoder(url: url) { [self] _, body, _ in
+    try ServedEncoder(url: url, replacing: earlier) { [self] _, body, _ in
       guard let body,
         case .array(let data) = JSONObject(parsing: body)?.objects("inputs")?[0]["data"]
       else {
@@ -91,6 +91,18 @@ private final class EchoServer: Sendable {
     }
     #expect(throws: InferenceError.self) { try encoder.encode(planes, seconds: 1) }
     #expect(requests.withLock { $0 } == (isLocal ? 1 : 0))
+  }
+
+  @Test func aFileOfTheFirstReleaseKeepsItsVersionWhenItIsFetchedAgain() throws {
+    var file = try #require(JSONObject(parsing: try server.encoder().file))
+    guard case .object(var model)? = file["model"] else { throw InferenceError.modelChanged }
+    model["further_probes"] = nil
+    file["model"] = .object(model)
+    let old = try ServedEncoder(file: Array(file.line.utf8))
+    let again = try server.encoder(replacing: old.file)
+    #expect(
+      again.version == old.version && JSONObject(parsing: again.file)?["further_probes"] != nil)
+    #expect(try server.encoder(output: "[1,256,2,2]", replacing: old.file).version != old.version)
   }
 
   @Test func theVersionNamesTheModelAndNotItsServer() throws {

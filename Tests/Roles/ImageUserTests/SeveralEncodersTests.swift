@@ -65,6 +65,22 @@ import Testing
     await fixture.stop()
   }
 
+  @Test func aBoxAndExamplesReachThePicturesOfBothEncoders() async throws {
+    var ids: [[UInt8]] = []
+    for number in 0..<6 {
+      ids.append(
+        try await fixture.store(file(number, "CT"), encoder: number < 2 ? ofCT : standard).bytes)
+    }
+    let boxed = try await fixture.search(file(0, "CT")) {
+      $0.region = PictureRegion(x: 4, y: 4, width: 12, height: 12)
+    }
+    #expect(boxed.results.count == 6 && boxed.results.allSatisfy { $0.part != nil })
+    let steered = try await fixture.search(file(0, "CT")) { $0.like = [QueryExample(id: ids[5])] }
+    #expect(Set(steered.results.map(\.fileID)) == Set(ids[..<5]))
+    #expect(!steered.summary.remarks.contains(.exampleIgnored))
+    await fixture.stop()
+  }
+
   /// An MR slice of 64 x 64 pixels.
   private func picture(_ patient: Int, type: String = "ORIGINAL", value: (Int) -> Int) throws
     -> [UInt8]

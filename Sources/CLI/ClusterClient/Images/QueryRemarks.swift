@@ -17,7 +17,8 @@ package enum QueryRemarks {
       "the user's daemon has no encoder, so the search is less accurate;"
         + " see 'sfmedir admin model fetch --help'"
     case .encoderFailed:
-      "the encoder has failed, so the results are those of --robust; 'sfmedir status' says why"
+      "the encoder has failed, so its pictures were ranked as by --robust; 'sfmedir status' says"
+        + " why"
     case .exampleIgnored: "an example is no longer available, or is no picture; it was ignored"
     case .regionIgnored:
       "the region was ignored: no similar case has a marked finding, and no encoder has compared"

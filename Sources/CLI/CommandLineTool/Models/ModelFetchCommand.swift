@@ -158,7 +158,10 @@ struct ModelFetchCommand: ToolCommand {
   {
     let server: ServedEncoder
     do {
-      server = try await blocking { [access] in try ServedEncoder(url: source, access: access) }
+      server = try await blocking { [access] in
+        let earlier = try? Runtime.disk.read(path, maximumBytes: 1 << 16)
+        return try ServedEncoder(url: source, access: access, replacing: earlier ?? [])
+      }
     } catch let error as InferenceError {
       guard case .unreachable = error else { throw CommandFailure(.badInput, "\(error)") }
       throw CommandFailure(

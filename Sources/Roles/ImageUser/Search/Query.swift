@@ -29,6 +29,19 @@ struct Query: Sendable {
   /// Returns the modalities and planes that a search admits by default, unless the filter names its
   /// own. Files that state no plane are always admitted.
   func ownKind(for header: QueryImagesHeader) -> SeriesFilter {
+    Self.ownKind(of: metadata, for: header, admitsUnstated: admitsUnstated)
+  }
+
+  /// Returns the modalities that a search for this picture can admit, or none if it admits all.
+  fileprivate static func modalities(of metadata: FileMetadata, for header: QueryImagesHeader)
+    -> [String]
+  {
+    (header.filter?.modalities ?? []) + ownKind(of: metadata, for: header).modalities
+  }
+
+  private static func ownKind(
+    of metadata: FileMetadata, for header: QueryImagesHeader, admitsUnstated: Bool = true
+  ) -> SeriesFilter {
     var kind = SeriesFilter()
     guard !header.anyKind, let dicom = metadata.dicom else { return kind }
     if !dicom.modality.isEmpty, header.filter?.modalities.isEmpty != false {
@@ -78,6 +91,7 @@ extension Query {
     let own = pictures?.first { $0.file == opened.description.number && $0.frame == frame }
     let analysed = try await user.analyse(
       opened.content, header, previewSide: previewSide,
+      modalities: Self.modalities(of: opened.metadata, for: header),
       known: own?.embedding.map { (own?.place.encoder ?? 0, $0) }, for: context.caller)
     self.init(
       analysed: analysed, metadata: opened.metadata,
@@ -88,12 +102,13 @@ extension Query {
     file: [UInt8], _ header: QueryImagesHeader, previewSide: Int, at user: ImageUser,
     for caller: Identity?
   ) async throws {
-    analysed = try await user.analyse(
-      .whole(file), header, previewSide: previewSide, for: caller)
     let object = try await compute {
       ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file) : nil
     }
     metadata = FileMetadata(dicom: object.map { DicomAttributes($0.summary) })
+    analysed = try await user.analyse(
+      .whole(file), header, previewSide: previewSide,
+      modalities: Self.modalities(of: metadata, for: header), for: caller)
     guard let object else { return }
     let stated = StatedIDs(object.dataSet)
     let own = PatientAlias(id: metadata.patient.id, issuer: stated.issuer, of: metadata.dicom)

@@ -16,22 +16,22 @@ struct EncoderInputs: Sendable {
   /// The decoded picture for each kind of input.
   var pictures: [EncoderInput: Reading.Picture] = [:]
   var known: Known?
+  /// The slots of the encoders whose pictures the search can meet.
+  var slots: [UInt8] = []
   /// The query's box, if it has one.
   var area: RegionQuery.Area?
-
-  var isEmpty: Bool { pictures.isEmpty && known == nil }
 }
 
 extension ImageUser {
   /// Returns the query with the embeddings of the encoders in these slots. The first one compares
-  /// boxes and examples, and chooses the head. If an encoder fails, the query gets no embedding.
+  /// boxes and examples, and chooses the head. An encoder that fails is left out.
   func embed(_ query: AnalysedQuery, by slots: [UInt8], for caller: Identity?) async throws
     -> AnalysedQuery
   {
     let inputs = query.inputs
     var embedded = query
     var embeddings: [EncoderInputs.Known] = []
-    for slot in inputs.isEmpty ? [] : slots {
+    for slot in slots.filter(inputs.slots.contains) {
       if let known = inputs.known, known.slot == slot {
         embeddings.append(known)
         continue
@@ -39,9 +39,9 @@ extension ImageUser {
       let encoder = models.encoders.all[Int(slot)]
       guard let picture = inputs.pictures[encoder.input],
         let whole = try await encoder.encode(query: picture.encoderInput, by: readers, for: caller)
-      else { return query }
+      else { continue }
       embeddings.append((slot, whole.embedding))
-      guard let area = inputs.area, slot == slots[0] else { continue }
+      guard let area = inputs.area, embeddings.count == 1 else { continue }
       var shown: EncodedPicture? = whole
       if let input = picture.shownInput, whole.hasPatches {
         // The box lies on the picture that the person has seen, which may be turned or a mosaic.
@@ -60,31 +60,82 @@ extension ImageUser {
   }
 }
 
-extension Query {
+/// Chooses the encoders for a query, and runs its search (docs/design/search.md#several-encoders).
+struct EncoderChoice {
+  let query: Query
+  let header: QueryImagesHeader
+  let condition: Condition
+  let view: CatalogueView
+  let snapshot: IndexSnapshot
+
   /// The number of nearest cases, beyond the requested ones, whose encoders embed the query.
   private static let spareCases = 8
 
-  /// Returns the query with the embeddings that a search among these series needs.
-  func embedded(for header: QueryImagesHeader, _ condition: Condition, in view: CatalogueView)
-    async throws -> Query
+  /// Adds the candidates to a ranking.
+  func completed(_ started: Ranking) async throws -> Ranking {
+    let slots = try await slots()
+    guard slots.count > 1, header.region != nil || header.exampleCount > 0 else {
+      return try await ranking(started, by: slots, condition)
+    }
+    // A box and examples are compared with one encoder's pictures at a time.
+    var rankings: [Ranking] = []
+    for slot in slots {
+      var own = condition
+      own.encoders =
+        slot == slots[0] ? ~SearchScope.mask(of: slots[1...]) : SearchScope.mask(of: [slot])
+      rankings.append(try await ranking(started, by: [slot], own))
+    }
+    return merged(rankings)
+  }
+
+  private func ranking(_ started: Ranking, by slots: [UInt8], _ condition: Condition) async throws
+    -> Ranking
   {
-    let user = view.access.user
-    let table = user.models.encoders
-    var slots: [UInt8] = [0]
-    if table.all.count > 1, !analysed.inputs.isEmpty {
-      let count = Int(header.count) + Self.spareCases + header.exampleCount
-      let narrowed = try await view.narrowed(condition, to: header.filter?.ids ?? [])
-      let search = try await view.index.pictures(meeting: narrowed)
-        .search(for: analysed.views, nil, count: count, of: header.unit)
-      slots = try await compute { search.encodersOfNearest(count, oneFor: header.unit) }
-      let modality = metadata.dicom?.modality ?? ""
-      let own = table.slot(ofModality: modality)
-      if slots.isEmpty || !modality.isEmpty && slots.contains(own) {
-        slots = [own] + slots.filter { $0 != own }
+    var query = query
+    query.analysed = try await view.access.user.embed(
+      query.analysed, by: slots, for: view.access.context.caller)
+    var ranking = try await IndexSearch(query, header, condition, view, snapshot).completed(started)
+    if query.analysed.embedding != nil, 1 + query.analysed.others.count < slots.count {
+      ranking.summary.remarks.append(.encoderFailed)
+    }
+    return ranking
+  }
+
+  /// Returns the slots of the encoders of the nearest cases, the one with most of them first.
+  private func slots() async throws -> [UInt8] {
+    let possible = query.analysed.inputs.slots
+    guard possible.count > 1 else { return possible }
+    let count = Int(header.count) + Self.spareCases + header.exampleCount
+    let narrowed = try await view.narrowed(condition, to: header.filter?.ids ?? [])
+    let search = try await view.index.pictures(meeting: narrowed)
+      .search(for: query.analysed.views, nil, count: count, of: header.unit)
+    let found = try await compute { search.encodersOfNearest(count, oneFor: header.unit) }
+      .filter(possible.contains)
+    let own = view.access.user.models.encoders.slot(
+      ofModality: query.metadata.dicom?.modality ?? "")
+    return found.isEmpty ? [own] : found
+  }
+
+  /// Merges rankings as `Search` does: the k-th candidate of each counts as near as its k-th
+  /// nearest descriptor. Findings that people have marked stay first.
+  private func merged(_ rankings: [Ranking]) -> Ranking {
+    let placed = rankings.flatMap { ranking in
+      let distances = ranking.candidates.map { $0.match?.descriptorDistance ?? .max }.sorted()
+      return ranking.candidates.enumerated().map { rank, candidate in
+        (key: (candidate.part?.key.isEmpty == false ? 0 : 1, distances[rank], rank), candidate)
       }
     }
-    var embedded = self
-    embedded.analysed = try await user.embed(analysed, by: slots, for: view.access.context.caller)
-    return embedded
+    var all = rankings[0]
+    var seen: Set<UInt64> = []
+    all.candidates = placed.sorted { $0.key < $1.key }.map(\.1).filter {
+      seen.insert($0.match.map(header.unit.name) ?? 0).inserted
+    }
+    for remark in rankings.flatMap(\.summary.remarks) where !all.summary.remarks.contains(remark) {
+      all.summary.remarks.append(remark)
+    }
+    if !rankings.allSatisfy({ $0.summary.remarks.contains(.nothingAlike) }) {
+      all.summary.remarks.removeAll { $0 == .nothingAlike }
+    }
+    return all
   }
 }

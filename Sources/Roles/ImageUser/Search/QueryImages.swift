@@ -121,17 +121,19 @@ extension ImageUser {
   /// - Parameters:
   ///   - header: gives the frame, the region and the way of ranking.
   ///   - previewSide: the side of the preview in pixels, or 0 for none.
+  ///   - modalities: those that the search admits, or empty for all.
   ///   - known: the embedding of the frame, if it is a stored key slice.
   func analyse(
     _ file: PlainFile, _ header: QueryImagesHeader, previewSide: Int,
-    known: EncoderInputs.Known? = nil, for caller: Identity?
+    modalities: [String] = [], known: EncoderInputs.Known? = nil, for caller: Identity?
   )
     async throws -> AnalysedQuery
   {
     let isEmbedded = !header.byCode && !header.robust
     var inputs = EncoderInputs(known: isEmbedded && header.region == nil ? known : nil)
-    let kinds = models.encoders.all.enumerated()
-      .filter { isEmbedded && UInt8($0.offset) != inputs.known?.slot }.map(\.element.input)
+    if isEmbedded { inputs.slots = models.encoders.slots(ofModalities: modalities) }
+    let kinds = inputs.slots.filter { $0 != inputs.known?.slot }
+      .map { models.encoders.all[Int($0)].input }
     func read(_ input: EncoderInput?, isFirst: Bool) async throws -> Reading {
       let job = ReadJob(
         header.frameNumber == 0 ? .middle : .listed,

@@ -129,8 +129,9 @@ extension ImageUser {
       ranking.summary.coverage = try await index.coverage(of: filter, condition)
       ranking.summary.notCompared = try await index.notCompared(
         meeting: view.narrowed(condition, to: filter.ids), withWithheld: access.purpose == .care)
-      let query = try await query.embedded(for: header, condition, in: view)
-      return try await IndexSearch(query, header, condition, view, snapshot).completed(ranking)
+      return try await EncoderChoice(
+        query: query, header: header, condition: condition, view: view, snapshot: snapshot
+      ).completed(ranking)
     }
     if snapshot.isComplete {
       var whole = ranking

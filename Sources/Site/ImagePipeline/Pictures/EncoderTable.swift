@@ -85,6 +85,15 @@ public struct EncoderTable: Sendable {
   /// Returns the slot of the encoder that embeds the pictures of a modality.
   public func slot(ofModality modality: String) -> UInt8 { slots[modality.uppercased()] ?? 0 }
 
+  /// Returns the slots whose embeddings the pictures of these modalities can have: all but those of
+  /// other modalities. An empty list stands for all modalities.
+  public func slots(ofModalities modalities: [String]) -> [UInt8] {
+    let own = modalities.map(slot(ofModality:))
+    return all.indices.map(UInt8.init).filter {
+      own.isEmpty || own.contains($0) || !slots.values.contains($0)
+    }
+  }
+
   /// Returns the encoder that must embed an object's pictures, or nil if the table is empty.
   public func encoder(for object: CaseView) -> PictureEncoder? {
     all.isEmpty ? nil : all[Int(slot(ofModality: object.summary.common?.dicom?.modality ?? ""))]
