@@ -113,7 +113,7 @@ struct EncoderChoice {
       .filter(possible.contains)
     let own = view.access.user.models.encoders.slot(
       ofModality: query.metadata.dicom?.modality ?? "")
-    return found.isEmpty ? [own] : found
+    return found.isEmpty ? [possible.contains(own) ? own : 0] : found
   }
 
   /// Merges rankings as `Search` does: the k-th candidate of each counts as near as its k-th
