@@ -1,8 +1,8 @@
 import Base
 import Cases
+import DevCluster
 import HashTraining
 import Messages
-import Processes
 import RPC
 import Similarity
 import Terminal
