@@ -17,7 +17,8 @@ import pandas as pd
 from tqdm.auto import tqdm
 
 from sfmedir import _duplicates, _originals, _volume
-from sfmedir._filters import as_query, warn_of_gaps
+from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
+from sfmedir._findings import Findings
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
@@ -68,7 +69,8 @@ class Archive:
     Filters are text, age, since, until, label, site, collection, patient, uid, within (ids), and
     the attributes in `person["attributes"]`, such as modality, plane, body_part and sex. Each
     attribute is also a column. A list accepts any of its values, and `label` may be a dict.
-    `text="left effusion, no pneumothorax"` finds what reports affirm; `clauses` quotes them.
+    `text="left effusion, no pneumothorax"` finds what reports affirm; `clauses` quotes them,
+    with their `verdicts`. `verdict=["affirmed", "suspected"]` also admits suspicions.
     `find="mei"` also takes the beginning of a name, a Patient ID, an accession number or a word.
 
     Each method takes the id of a patient, a study, a series or a file, or its first 12 digits. If
@@ -79,6 +81,7 @@ class Archive:
         self._http = connection
         self.patients = Patients(connection)
         self.review = Review(connection)
+        self.findings = Findings(connection)
         self.person: dict[str, Any] = connection.retrying(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
         connection.add_stand_ins(self.person.get("stand_ins", []))
@@ -94,7 +97,27 @@ class Archive:
 
     def cases(self, limit: int | None = None, **filters: Any) -> Cases:
         """A row for each series that matches, the latest studies first."""
-        return self._table(self._list(filters, limit))
+        found = self._list(filters, limit)
+        if not found and limit != 0 and (filters.get("text") or filters.get("find")):
+            warn_of_apart(self.apart(**filters).attrs)
+        return self._table(found)
+
+    def apart(self, **filters: Any) -> Cases:
+        """What a search by words finds besides its matches: at most ten rows for each `reason`.
+
+        The reasons are "suspected", "unknown" (a language without word lists) and "related" (by
+        meaning). `attrs` has the whole numbers of the first two, `has_sentence_model`, and as
+        `unembedded` the number of cases that were not compared by meaning.
+        """
+        if not (filters.get("text") or filters.get("find")):
+            raise ValueError("give text or find")
+        query = as_query(self._filters(filters), counts=False, apart=True, limit=1)
+        found = self._json("GET", "cases", params=query).get("apart", {})
+        table = self._table(found.pop("cases", []))
+        if table.empty:
+            table.insert(0, "reason", "")
+        table.attrs.update(found)
+        return table
 
     def search(
             self, queries: Place | Iterable[Place] | pd.DataFrame, k: int = 10, **options: Any,
@@ -104,10 +127,11 @@ class Archive:
         Options are the filters, and region=(x, y, width, height), frame, other_patients,
         every_series, any_kind, robust and head. A query that fails alone gives a warning, and is
         in `result.attrs["problems"]`. `attrs["remarks"]` has the server's remarks on each query,
-        `attrs["not_compared"]` what it has left out, and `attrs["encoders"]` its encoder.
+        `attrs["not_compared"]` what it has left out, and `attrs["encoder"]` its encoder.
 
         `like` and `unlike` steer the search by examples: rows of a result, ids or files. Without
-        them, `group` has the plausible diagnoses. A region adds `matched_box` and `matched_label`.
+        them, `group` has the plausible diagnoses or `findings`; one that is not shown is not
+        excluded. A region adds `matched_box` and `matched_label`.
         """
         examples = {name: list(given) if isinstance(given, Iterator) else given
                     for name in ("like", "unlike") if (given := options.get(name)) is not None}
@@ -121,7 +145,8 @@ class Archive:
             item for one in _items(queries) for item in ([one] if _is_id(one) else files_in(one))]
         count = max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1)))
         batches = in_batches(named, count, BATCH_BYTES, _size)
-        rows, problems, remarks, gaps, encoders = [], {}, {}, {}, {}
+        rows, problems, remarks = [], {}, {}
+        facts = {"findings": {}, "not_compared": {}, "encoder": {}}
         uncompared = 0
 
         def search(batch: list[Any]) -> list[dict[str, Any]]:
@@ -140,9 +165,8 @@ class Archive:
                     if "problem" in answer:
                         problems[str(query)] = answer["problem"]["detail"]
                     uncompared = max(uncompared, answer.get("uncompared_series", 0))
-                    if "not_compared" in answer:
-                        gaps[str(query)] = answer["not_compared"]
-                        encoders[str(query)] = answer["encoder"]
+                    for key in facts.keys() & answer.keys():
+                        facts[key][str(query)] = answer[key]
                     if answer.get("remarks"):
                         remarks[str(query)] = answer["remarks"]
                 bar.update(len(batch))
@@ -154,7 +178,7 @@ class Archive:
                 query: "see attrs['remarks']" for query in remarks if remark in remarks[query]})
         warn_of_gaps(uncompared)
         table = self._table(rows)
-        table.attrs.update(problems=problems, remarks=remarks, not_compared=gaps, encoders=encoders)
+        table.attrs.update(facts, problems=problems, remarks=remarks)
         return table
 
     def upload(

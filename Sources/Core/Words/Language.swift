@@ -17,11 +17,18 @@ final class Language {
     fileprivate var sections: UInt64 = 0
     fileprivate(set) var isFinding = false
     fileprivate(set) var isKnown = false
+    /// Whether the word only names a place or a manner, as "lung" and "again" do.
+    fileprivate(set) var statesNothing = false
+    /// Whether the word suspects its own first part, as "metastasenverdächtig" does.
+    fileprivate(set) var isSuspicion = false
     /// Whether the word ends like a technical term, so that it is no denial of another language.
     fileprivate(set) var isTechnical = false
 
     /// Creates the meaning of a word. A word with an empty stem is ignored.
-    init(stem: String) { self.stem = stem }
+    init(stem: String) {
+      self.stem = stem
+      isKnown = stem.isEmpty
+    }
 
     func isIn(_ section: Section) -> Bool { sections & section.bit != 0 }
 
@@ -43,9 +50,11 @@ final class Language {
   private let stemmer: OpaquePointer?
   private let spellings: [WordLists.Entry]
   private let endings: [String]
+  private let suspicionsInWords: [String]
   private var phrases: [String: [WordLists.Entry]] = [:]
   private var synonyms: [String: [Synonym]] = [:]
   private var findings: Set<String> = []
+  private var emptyStems: Set<String> = []
   private var vocabulary: Set<String> = []
 
   /// The least number of letters in the last part of a compound. A shorter ending is a known word
@@ -64,9 +73,11 @@ final class Language {
       entries.filter { $0.section == .grammar }
         .compactMap { WordLists.Grammar(rawValue: $0.words.joined(separator: " ")) })
     endings = entries.filter { $0.section == .endings }.flatMap(\.words)
+    suspicionsInWords = entries.filter { $0.section == .supposesInAWord }.flatMap(\.words)
     for entry in entries where ![.grammar, .spellings, .endings].contains(entry.section) {
       vocabulary.formUnion(entry.words.map(stem))
       if entry.section == .findings { findings.formUnion(entry.words.suffix(1).map(stem)) }
+      if entry.section == .statesNothing { emptyStems.formUnion(entry.words.map(stem)) }
       if !entry.section.hasNames { phrases[entry.words[0], default: []].append(entry) }
     }
     phrases = phrases.mapValues { $0.sorted { $0.words.count > $1.words.count } }
@@ -86,6 +97,14 @@ final class Language {
 
   func meaning(of word: String) -> Meaning {
     let meaning = Meaning(stem: stem(word))
+    for part in suspicionsInWords where word.utf8.count >= part.utf8.count + Self.shortestPart {
+      guard let cut = word.dropFirst(Self.shortestPart).firstRange(of: part) else { continue }
+      let subject = self.meaning(of: String(word[..<cut.lowerBound]))
+      meaning.parts = [subject] + subject.parts
+      meaning.isSuspicion = true
+      meaning.isKnown = true
+      return meaning
+    }
     meaning.phrases = phrases[word] ?? []
     for entry in meaning.phrases where entry.words.count == 1 {
       meaning.sections |= entry.section.bit
@@ -94,6 +113,7 @@ final class Language {
     let parts = grammar.contains(.compounds) ? parts(of: word) : []
     meaning.isFinding = findings.contains(meaning.stem) || !parts.isEmpty
     meaning.isKnown = meaning.isFinding || vocabulary.contains(meaning.stem)
+    meaning.statesNothing = emptyStems.contains(meaning.stem)
     meaning.isTechnical =
       word.utf8.count >= Self.shortestTerm
       && endings.contains { word.utf8.reversed().starts(with: $0.utf8.reversed()) }

@@ -1,6 +1,7 @@
 import Campaigns
 import LearningMessages
 import Messages
+import RPC
 import Similarity
 import Terminal
 
@@ -36,8 +37,9 @@ struct HeadCampaign {
       precision: closing.clean?.value ?? 0,
       precisionWithout: closing.attacked?.value ?? 0,
       margin: max(0, Double(bitPattern: closing.loss)))
+    let measure = head.kind == nil ? "precision" : "mean AUROC"
     let figures =
-      "\(head.kind == nil ? "precision" : "mean AUROC") \(Units.fixed(validation.precision, digits: 3)),"
+      "\(measure) \(Units.fixed(validation.precision, digits: 3)),"
       + " and \(Units.fixed(validation.precisionWithout, digits: 3)) without it"
     guard validation.verdict == .head else {
       throw CommandFailure(
@@ -67,8 +69,7 @@ struct HeadCampaign {
             validation)
         }
     }
-    // A participant's name is SITE/NAME.
-    let sites = Set(applied.counted.map { String($0.prefix { $0 != "/" }) }).sorted()
+    let sites = Set(applied.counted.map(Identity.site(of:))).sorted()
     let facts = PooledFindings.Facts(
       campaign: terms.name, encoder: head.encoder, kind: kind, names: names,
       words: names.map { head.words[$0] ?? "" }, sites: sites)

@@ -124,7 +124,7 @@ def test_a_modality_changes_its_encoder_while_searches_stay_right(lab, chromium,
     assert len(cluster.command("query", scans["CT"][0], "--any-kind")) == 6 + 1
 
     found = db.search([scans["CT"][0], scans["MR"][0]])
-    assert list(found.attrs["encoders"].values()) == [STANDARD, "small"]
+    assert list(found.attrs["encoder"].values()) == [STANDARD, "small"]
     gaps = found.attrs["not_compared"].values()
     assert [gap["between_key_slices"] for gap in gaps] == [False, True]
     with pytest.warns(UserWarning, match="several encoders"):

@@ -17,6 +17,7 @@ import {
   state,
 } from "/dom.js";
 import { FILTERS, Filters, only, uncomparedText } from "/filters.js";
+import { groupNote, offersFindings } from "/findings.js";
 import { Linking } from "/linking.js";
 import { Stack, windowOfCT, windowText, withQuery } from "/stack.js";
 import { KEYS, Viewer } from "/viewer.js";
@@ -105,6 +106,8 @@ class Reading {
     items.forEach((item, index) => {
       const title = item.isHidden ? `Case ${index + 1}` : undefined;
       item.card = card(item.found, item.href, { badge: `${index + 1}`, title });
+      const { clause } = item.found;
+      if (clause) item.card.append(h("q", { title: clause }, clause));
       item.card.onclick = (event) => {
         if (event.ctrlKey || event.metaKey || event.shiftKey) return;
         event.preventDefault();
@@ -314,6 +317,7 @@ class Search {
       ),
     );
     this.grouping.hidden = !parameters.has("head", "none");
+    this.byFindings.hidden = !parameters.has("head", "findings");
     // The id of a file begins with f. For a wider level, the search names the file.
     if (parameters.get("id")?.startsWith("f")) this.showQuery(`files/${parameters.get("id")}`);
     if (parameters.has("query")) this.showQuery(`queries/${parameters.get("query")}`);
@@ -354,6 +358,7 @@ class Search {
       (this.boxSaver = h("span", { hidden: true })),
       [...only(parameters, Object.keys(EXAMPLES))].map(example),
       (this.grouping = filters.chip("head", "none", "No groups")),
+      (this.byFindings = filters.chip("head", "findings", "By findings")),
       option("any_kind", "Any modality"),
       option("same_patient", "Same patient too"),
       h("span.gap"),
@@ -434,9 +439,12 @@ class Search {
         "Ordered by the box, saved boxes first. ",
       compared && `Compared only with ${compared}, and with pictures that state no ${unstated}. `,
       notComparedText(answer.not_compared ?? {}),
-      head && `Grouped by ${head}; the number of cases in a group is no vote.`,
+      answer.findings
+        ? groupNote(answer.findings)
+        : head && `Grouped by ${head}; the number of cases in a group is no vote.`,
     );
     if (head) this.grouping.hidden = false;
+    if (head && !answer.findings) offersFindings().then((yes) => (this.byFindings.hidden = !yes));
     if (!results.length) return this.showNothing(compared);
     const count = Number(parameters.get("k") ?? 10);
     const items = results.map((found) => ({
@@ -470,7 +478,8 @@ class Search {
       state(
         "No similar case was found",
         filters.size
-          ? "No case of another patient matches the filters."
+          ? "No case of another patient matches the filters." +
+            (filters.has("text") ? " The library also lists suspicions and other languages." : "")
           : `The archive has no ${compared || "picture"} of another patient.`,
         filters.size > 0 && button("Remove the filters", () => this.go(cleared)),
         compared && button("Compare with any modality", () => this.go({ any_kind: true })),

@@ -1,6 +1,7 @@
 // Whether the archive is safe: the answers of 'sfmedir status'. This view changes nothing.
 import { get, session } from "/api.js";
 import { $, button, counted, fill, h, moment, place, table } from "/dom.js";
+import { findingSection } from "/findings.js";
 import { forecast } from "/forecast.js";
 import { sheet } from "/lists.js";
 import { mirrorSection } from "/mirror.js";
@@ -94,6 +95,7 @@ function draw(state) {
       h("h2", "Pictures without names"),
       h("p", `Only original CT, MR and PET slices leave, because ${state.pixel_limitation}.`),
     ],
+    findingSection(state.findings),
     state.encoders.length > 0 && [
       h("h2", "Encoders"),
       table(["Pictures", "Encoder", "Version"], state.encoders.map(encoderRow)),

@@ -26,6 +26,9 @@ x-shared:
                A researcher's filter that needs reports, names, true ids or true dates is refused."}
     - &find {name: find, in: query, schema: {type: string, minLength: 1},
              description: "As `text`, or the beginnings of names, Patient IDs, accession numbers and words; or a UID."}
+    - &verdict {name: verdict, in: query, schema: {type: array, items: {enum: [affirmed, suspected, unknown]}},
+                description: "What reports must say about the findings of `text` or `find`; by default affirmed.
+                  `unknown` finds the words in languages without word lists."}
     - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
                  description: "All filters must match, each with any one of its values. Commas separate codes."}
     - &plane {name: plane, in: query, schema: *texts, description: "axial, coronal, sagittal or oblique."}
@@ -49,7 +52,7 @@ x-shared:
                    description: "Omit series that no search finds, such as reports and localizers."}
     # The server adds the further attributes as filters.
   selection: &selection
-    [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+    [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
      *patient, *uid, *within, *searchable,
      {name: pseudonymised, in: query, schema: {type: boolean},
       description: "The form for researchers. The field `Left-Out-Files` counts the files without it."},
@@ -122,11 +125,13 @@ paths:
       operationId: listCases
       summary: List cases, the latest studies first
       parameters:
-        [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+        [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable,
          {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50},
           description: "The most cases on one page."},
          {name: counts, in: query, schema: {type: boolean, default: true}, description: A page without counts is faster.},
+         {name: apart, in: query, schema: {type: boolean},
+          description: "Whether the first page of a search by words has `apart`. By default as `counts`."},
          {name: features, in: query, schema: {type: boolean}, description: "Add what searches compare. The limit is then 50."},
          {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
           description: The `next` of the previous page.}]
@@ -147,6 +152,16 @@ paths:
                   uncompared_series: &uncompared
                     {type: integer, description: "The number of cases that may match, but whose attributes have not been
                       read yet. Absent means 0."}
+                  apart:
+                    type: object
+                    description: What a search by words has found besides its matches. It meets no filter.
+                    required: [cases, suspected, unknown, has_sentence_model, unembedded]
+                    properties:
+                      cases: {<<: *cases, description: "At most ten for each `reason`."}
+                      suspected: {type: integer, description: The number of cases that match only with suspicions.}
+                      unknown: {type: integer, description: The number of cases with the words in a language without lists.}
+                      has_sentence_model: {type: boolean, description: Whether related clauses can be found.}
+                      unembedded: {type: integer, description: The number of cases that were not compared by meaning.}
                   total_is_partial: {type: boolean, description: "Only the latest 50,000 were counted."}
                   counts:
                     type: array
@@ -234,6 +249,7 @@ paths:
                   encoders: {<<: *objects, description: "Each has name, version, default and modalities. One that is not the default and has no modality only compares its former embeddings."}
                   encoder_problem: {type: string, description: "Why an inference server cannot be used now, or empty."}
                   mirrors: {<<: *objects, description: "Each mirrored PACS has gateway, and the keys of a line `mirror` of `sfmedir admin pacs status`. Its state is `unknown` if the gateway does not report."}
+                  findings: {$ref: "#/components/schemas/Learned"}
                   growth: {type: [object, "null"], description: "Has counted_at and months. Each of these has month (YYYY-MM), modality, files and bytes: what the site has stored then, and still has. Null if the files are not counted yet."}
                   loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}
   /api/search:
@@ -244,7 +260,7 @@ paths:
         The body is one file, or JSON of at most 6 MiB. The parameters apply to all queries. One
         request can have 2,000 results. Each result is a series at its most similar slice.
       parameters:
-        [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+        [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable, *frame,
          {name: k, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 10},
           description: "The most results for each query."},
@@ -257,7 +273,7 @@ paths:
          {name: robust, in: query, schema: {type: boolean},
           description: "Rank without the encoder, which a manipulated query can mislead."},
          {name: head, in: query, schema: {type: string, minLength: 1},
-          description: "Group by the plausible values of this label, or `none`. A region or examples replace the groups."},
+          description: "Group by the plausible values of this label, by the `findings` of reports, or `none`. A region or examples replace the groups."},
          {name: like, in: query, schema: &examples {type: array, maxItems: 50,
             items: {type: string, pattern: "^([0-9a-f]{16}){1,2}(:[0-9]{1,6})?$"}},
           description: "Find more like these: the ids of cases or of kept queries, perhaps with `:FRAME`.
@@ -828,6 +844,56 @@ paths:
           parameters: [{name: id, in: path, required: true, schema: *digest,
                         description: "The secret at the end of the `url` that `POST /api/downloads` returned."}],
           responses: *zip}
+  /api/findings:
+    get:
+      operationId: getFindings
+      summary: The findings that the search learns from reports; it needs the role reader
+      responses:
+        <<: *problems
+        "200": &findings
+          description: All findings, the saved ones first, and what was learned about them.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Learned"
+                  - type: object
+                    required: [findings]
+                    properties:
+                      findings:
+                        type: array
+                        items:
+                          type: object
+                          required: [name, text, author, source, listed, "off"]
+                          properties:
+                            name: {type: string}
+                            text: {type: string, description: "The search by words that a report must match."}
+                            author: {type: string, description: "Who has saved it, or empty."}
+                            source: {type: string, description: "Its starter list or campaign; empty if it is saved."}
+                            listed: {type: boolean, description: "Whether a starter list or a campaign has this name."}
+                            "off": {type: boolean, description: "Whether a listed finding is switched off."}
+    patch:
+      operationId: changeFinding
+      summary: Save, delete or restore a finding, for all readers of the site
+      description: |
+        Give `name`, and one of the other fields. Changing a listed finding, or that of another reader, needs the
+        role uploader. A site can save 50 findings. The learning follows in the background.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name]
+              minProperties: 2
+              maxProperties: 2
+              additionalProperties: false
+              properties:
+                name: {type: string, minLength: 1, maxLength: 60, description: "Letter case does not count."}
+                text: {type: string, minLength: 1, maxLength: 400, description: "Save this search by words."}
+                delete: {const: true, description: "Delete the finding, or switch a listed one off."}
+                restore: {const: true, description: "Give a listed finding its own words again."}
+      responses: {<<: *problems, "200": *findings}
   /api/lists:
     get:
       operationId: getLists
@@ -1025,6 +1091,8 @@ components:
         labels: *label_values
         report: {type: string, description: Not in results and lists.}
         clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
+        verdicts: {type: array, items: {enum: [affirmed, suspected, denied, unknown]}, description: One for each of `clauses`.}
+        reason: {enum: [suspected, unknown, related], description: "Only in `apart`: why the case is no match."}
         searched_literally: {type: boolean, description: "A report is in a language without word lists, and may deny `text`."}
     ReviewBox:
       type: object
@@ -1128,6 +1196,7 @@ components:
                   frame: {type: integer, description: "Of the file, from 1."}
                   slice: {type: integer, description: "Of the series, from 1."}
                   group: {type: string, description: "The value of `head` that it illustrates. Empty: only its appearance counts."}
+                  clause: {type: string, description: "In the group of a finding: the clause of the report that affirms it, or the label."}
                   matched_box: {type: array, items: {type: integer}, description: "x, y, width and height of the part that matches `region`."}
                   matched_label: {type: string, description: "key=value, if a person has marked that part."}
         query:
@@ -1137,7 +1206,15 @@ components:
                        width: {type: integer}, height: {type: integer}}
         compared_with: {type: string, description: "The query's own kind, such as axial CT, or empty."}
         uncompared_series: *uncompared
-        head: {type: string, description: "The label that groups the results, or empty."}
+        head: {type: string, description: "The label that groups the results, `findings`, or empty."}
+        findings:
+          type: object
+          description: Present if the groups are findings of reports. One group is then `no listed finding`.
+          properties:
+            kind: {type: string, description: "The kind of picture, such as chest X-ray."}
+            plausible: {<<: *texts, description: "The findings that have a group."}
+            used: {<<: *texts, description: "All findings that the search can offer for this kind."}
+            caution: {type: string, description: "The sentence to show with the results."}
         encoder: {type: string, description: "The encoder that has ranked the query's own kind, or empty."}
         not_compared:
           type: object
@@ -1150,6 +1227,36 @@ components:
           type: array
           items: {enum: [nothing_alike, nearly_constant, may_be_manipulated, no_encoder, region_ignored,
                          encoder_failed, example_ignored, only_noise, middle_tile, taken_for_ct, roughly_compared, incomplete]}
+    Learned:
+      type: object
+      required: [cards, learning, obstacle]
+      properties:
+        learning: {type: boolean, description: "Whether the cards lack recent changes."}
+        obstacle: {type: string, description: "Why nothing, or not everything, is learned; or empty."}
+        cards:
+          type: array
+          description: One for each kind of picture with reports.
+          items:
+            type: object
+            required: [kind, patients, obstacle, findings]
+            properties:
+              kind: {type: string}
+              patients: {type: integer}
+              obstacle: {type: string, description: "Why the kind has no head now, or empty."}
+              findings:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name: {type: string}
+                    present: {type: integer, description: "The patients with the finding."}
+                    absent: {type: integer, description: "The patients without it."}
+                    unknown: {type: integer, description: "The patients with a suspicion, or a report that was not understood."}
+                    auroc: {type: [number, "null"], description: "Of the pictures, for new patients of one device, projection and site. Null with too few patients."}
+                    auroc_without: {type: [number, "null"], description: "Of device, projection and site alone."}
+                    used: {type: boolean}
+                    obstacle: {type: string, description: "Why searches do not offer it, or empty."}
+                    campaign: {type: string, description: "The campaign whose pooled head predicts it, or empty."}
     List:
       type: object
       required: [id, name, author, own, cases, changed_at]
