@@ -87,7 +87,7 @@ pacs: python ## test the gateway with real DICOM peers; DATA=folder with dicom, 
 
 mirror: python ## migrate Orthanc and dcmqrscp, with kills; ARGUMENTS=--studies=5000 STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
-	@$(PROGRAMS)
+	@$(FAULTY_PROGRAMS)
 	@$(PYTEST) cluster/lab/mirror
 
 dicom: python ## test DICOM's rules, and DICOMweb with real clients; DATA= SERIES= STEPS=short

@@ -148,7 +148,7 @@ package final class GatewayService: NodeService {
     services.forwarder.report(into: &status)
     services.queries.report(into: &status)
     recovery.report(into: &status)
-    status.mirrors = mirrors.statuses
+    status.mirrors = mirrors.statuses + mirrors.unmirrored
     return status
   }
 

@@ -4,6 +4,7 @@ import Messages
 extension MirrorStatus {
   /// The verdict about a mirror. Each case applies only if none above it does.
   package enum State: String {
+    case off
     /// The PACS was not compared for too long.
     case behind
     /// The last step has failed.
@@ -15,6 +16,7 @@ extension MirrorStatus {
   }
 
   package var state: State {
+    if hours == "off" { return .off }
     if isBehind { return .behind }
     if !problem.isEmpty { return .failing }
     if rounds == 0 || comparedAtMilliseconds == 0 || waitingStudies > 0 { return .copying }

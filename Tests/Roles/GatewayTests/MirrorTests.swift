@@ -129,7 +129,7 @@ import Testing
 
   @Test func fetchedBytesDelayTheNextObjectByTheRate() async throws {
     try await Hospital.run { hospital in
-      try await hospital.restart(pacs: "mirror = 'always'\nfetch_mib_per_second = 2")
+      try await hospital.restart(pacs: "mirror = 'Always AT 2mib/s'")
       #expect(hospital.mirror.remote.pause == nil)
       hospital.mirror.remote.count(receivedBytes: 7200 << 20)
       let pause = try #require(hospital.mirror.remote.pause)
@@ -144,8 +144,11 @@ import Testing
     #expect((2 * 86_400 + 36_000...3 * 86_400).contains(span))
   }
 
-  @Test(arguments: ["'yes'", "true", "'20-6'", "'8:00-8:00'"])
-  func wrongHoursAreRefused(value: String) {
+  @Test(arguments: [
+    "'yes'", "true", "'20-6'", "'8:00-8:00'", "'off at 5'", "'always at 0 MiB/s'",
+    "'always at 5 Mb/s'",
+  ])
+  func wrongHoursAndRatesAreRefused(value: String) {
     let text =
       "[[pacs]]\ntitle = 'A'\nfrom = ['::/0']\naddress = 'a.example:104'\nmirror = \(value)"
     #expect(throws: ConfigurationError.self) {

@@ -257,10 +257,10 @@ def strand_object(cluster):
 def lose_pacs(cluster):
     folder = cluster.disks["gateway-1"].folder / "spool-mirrors"
     table = ('[[pacs]]\ntitle = "OLD"\nfrom = ["127.0.0.1"]\naddress = "127.0.0.1:1"\n'
-             'mirror = "always"\nmirror_seconds = 1\n')
+             'mirror = "always"\n')
     with cluster.stopped("gateway-1"):
         folder.mkdir(exist_ok=True)
-        # A MirrorProgress with one day that is compared and not complete.
+        # A MirrorProgress of 1970, with one day that is compared and not complete.
         (folder / b"OLD".hex()).write_bytes(b"\x0a\x0c\x0a\x0820200105\x20\x01")
         with open(cluster.folder / "cluster/config/gateway-1.toml", "a") as file:
             file.write(table)

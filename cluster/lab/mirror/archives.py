@@ -9,6 +9,7 @@ import random
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import httpx
 import pydicom
@@ -198,8 +199,12 @@ class Site:
         self.cluster = lab.cluster("--slaves", 3, "--masters", 1, *options)
         self.gateway = Gateway(self.cluster)
 
-    def start(self, *archives: Archive, settings: str = 'mirror = "always"') -> None:
-        """Kills the gateway, and starts it for these archives. The first has the title PACS."""
+    def start(self, *archives: Archive, mirror: str = "always", seconds: int = 300) -> None:
+        """Kills the gateway, and starts it for these archives. The first has the title PACS.
+
+        `seconds` is the time between comparisons of the last week, if the build can inject faults.
+        """
+        settings = f'mirror = "{mirror}"'
         self.gateway.pacs_port = archives[0].port
         tables = [settings]
         for archive in archives:
@@ -210,7 +215,8 @@ class Site:
                 f'[[pacs]]\ntitle = "{archive.title}"\nfrom = ["{HOST}"]',
                 f'address = "{HOST}:{archive.port}"\n{settings}',
             ]
-        self.gateway.start(self.lab, "", "\n".join(tables))
+        with mock.patch.dict(os.environ, SFMEDIR_MIRROR_SECONDS=str(seconds)):
+            self.gateway.start(self.lab, "", "\n".join(tables))
 
     def pacs(self, *words: object) -> tuple[int, list[Line]]:
         """Runs `sfmedir admin pacs WORDS`, and returns its exit code and its lines."""

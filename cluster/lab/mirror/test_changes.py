@@ -14,7 +14,6 @@ from cluster.lab.mirror.archives import Archive, Orthanc, Site, as_file, new_stu
 from cluster.lab.pacs.gateway import application
 
 TODAY = f"{datetime.date.today():%Y%m%d}"
-OFTEN = 'mirror = "always"\nmirror_seconds = 1'
 
 
 class SilentArchive(Archive):
@@ -65,7 +64,7 @@ class SilentArchive(Archive):
 def test_sync_finds_undated_studies_and_more_of_one_time_than_the_pacs_lists(lab):
     site = Site(lab, "--no-web")
     pacs = SilentArchive(lab, site.gateway)
-    site.start(pacs, settings="")
+    site.start(pacs, mirror="off")
     pacs.objects = [scan(new_study(), 1, StudyTime="000000") for _ in range(20)]
     pacs.objects.append(scan(new_study(), 1, StudyDate="", StudyTime=""))
     code, lines = site.pacs("sync", "--since", "2020-01-05")
@@ -84,7 +83,7 @@ def test_the_mirror_follows_a_merge_and_brings_back_nothing_that_was_taken_out(l
     past = [as_file(scan(erased, 1, PatientID="K-ERASED"))]
     # Orthanc cuts the list of this series.
     pacs = Orthanc.limited(lab, old + files(removed) + past + files(large, 120))
-    site.start(pacs, settings=OFTEN)
+    site.start(pacs, seconds=1)
     assert site.wait_for_round(1)[0]["state"] == "complete" and site.files() == 125
     command("rm", removed)
     command("rm", "--erase", "--patient", "K-ERASED")
@@ -112,7 +111,7 @@ def test_fetching_keeps_to_the_rate(lab):
     large = {"Rows": 1024, "Columns": 1024, "PixelData": bytes(1 << 20)}
     study = new_study()
     pacs = Orthanc.limited(lab, [as_file(scan(study, at, **large)) for at in range(8)])
-    site.start(pacs, settings="fetch_mib_per_second = 1")
+    site.start(pacs, mirror="off at 1 MiB/s")
     began = time.monotonic()
     assert site.pacs("sync")[1][-1]["fetched"] == 8
     assert time.monotonic() - began > 7
@@ -122,7 +121,7 @@ def test_health_shows_the_calendar_and_a_mirror_that_falls_behind(lab, chromium,
     site = Site(lab)
     pacs = Orthanc.limited(lab, list(studies(100, seed=5)))
     pacs.path(pacs.files[0]).unlink()
-    site.start(pacs, settings=OFTEN)
+    site.start(pacs, seconds=1)
     site.wait_for_round(1)
     browser = chromium()
     lab.callback(browser.close)
@@ -137,7 +136,7 @@ def test_health_shows_the_calendar_and_a_mirror_that_falls_behind(lab, chromium,
 
     away = Archive()
     away.port = free_port()
-    site.start(away, settings=OFTEN)
+    site.start(away, seconds=1)
     expect(page.get_by_text("Behind", exact=True)).to_be_visible()
     page.screenshot(path=options.out / "mirror-behind.png", full_page=True)
     wait_for("an unhealthy status", lambda: site.cluster.attempt("status")[0] == 1)

@@ -102,7 +102,7 @@ def rounds(lab, archive_for):
         site = Site(own, "--no-web")
         archive = archive_for(own, site)
         before = archive.processor_seconds()
-        site.start(archive, settings='mirror = "always"\nmirror_seconds = 3')
+        site.start(archive, seconds=3)
         began = time.monotonic()
         [mirror] = site.wait_for_round(1)
         seconds = time.monotonic() - began

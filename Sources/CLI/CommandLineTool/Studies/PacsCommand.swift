@@ -27,7 +27,7 @@ struct PacsStatusCommand: ClusterCommand {
       JSON: a line {"type":"refused"} for each of the oldest 100 refused objects, \
       {"type":"waiting"} for each of the oldest 100 waiting ones, and {"type":"dropped"} for each \
       of the latest 100 dropped ones, with number, calling_title, file_bytes, reason; a line \
-      {"type":"mirror"} for each mirrored PACS with pacs, state (copying, complete, incomplete, \
+      {"type":"mirror"} for each PACS with pacs, state (off, copying, complete, incomplete, \
       failing, behind), hours, paused, problem, lag_seconds, compared_at_milliseconds, rounds, \
       studies, waiting_studies, missing_objects, incomplete_days, bytes_per_second, \
       studies_per_hour, expected_end_milliseconds, undated, undated_studies, calendar (year, \
@@ -59,7 +59,7 @@ struct PacsStatusCommand: ClusterCommand {
           ? "\(status.droppedObjects) dropped (\(DropCounts(status.droppedCounts))), " : "")
         + "\(status.answers) answered",
     ]
-    let mirrors = status.mirrors.isEmpty ? ["mirror       off"] : status.mirrors.flatMap(\.lines)
+    let mirrors = status.mirrors.flatMap(\.lines)
     for line in lines + mirrors + status.problems.map({ "problem      \($0)" }) {
       output.print(printable(line))
     }
@@ -83,7 +83,7 @@ struct PacsStatusCommand: ClusterCommand {
       "dropped_by_reason": DropCounts(status.droppedCounts).json,
     ])
     let areWell = status.mirrors.allSatisfy {
-      [.copying, .complete].contains($0.state) && $0.incompleteDays == 0
+      [.off, .copying, .complete].contains($0.state) && $0.incompleteDays == 0
     }
     return status.problems.isEmpty && status.refused.isEmpty && areWell ? .success : .someFailed
   }
@@ -108,6 +108,7 @@ struct PacsStatusCommand: ClusterCommand {
 
 extension MirrorStatus {
   fileprivate var lines: [String] {
+    if state == .off { return ["mirror       \(pacs): not mirrored; see 'mirror' in pacs.toml"] }
     var text = "\(pacs): \(state.rawValue); \(Units.count(studies, "study", "studies"))"
     if comparedAtMilliseconds > 0 {
       text += ", recent days compared at \(Units.time(milliseconds: comparedAtMilliseconds))"

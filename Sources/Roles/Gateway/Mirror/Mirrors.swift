@@ -34,6 +34,13 @@ final class Mirrors: Sendable {
 
   var statuses: [MirrorStatus] { all.map(\.status) }
 
+  /// An entry for each PACS whose mirror is off.
+  var unmirrored: [MirrorStatus] {
+    remotes.map(\.peer).filter { $0.mirror.hours == nil }.map {
+      MirrorStatus(pacs: $0.title, hours: $0.mirror.text)
+    }
+  }
+
   /// Throws if a mirror is behind.
   func checkLag() throws {
     guard let status = statuses.first(where: \.isBehind) else { return }

@@ -65,7 +65,7 @@ final class PACSMirror: Sendable {
   /// Every so many rounds, the whole PACS is searched for studies without a date.
   private static let sweepRotation: UInt64 = 7
 
-  private var interval: Duration { remote.peer.mirror.interval }
+  private var interval: Duration { MirrorSettings.interval }
 
   /// Reads the stored progress. Blocks on the disk.
   ///
