@@ -2,6 +2,7 @@
 struct LanguageRecognition {
   /// Frequent words of languages without lists.
   private var foreignWords: Set<String> = []
+  private var foreignEndings: [[UInt8]] = []
   /// Words that languages with and without lists have in common.
   private var sharedWords: Set<String> = []
 
@@ -9,7 +10,7 @@ struct LanguageRecognition {
   /// words.
   private static let wordsForEachKnown = 6
   private static let knownForEachForeign = 4
-  /// The number of words that must belong to a language alone, if as many others are unknown.
+  /// One word of a language alone must stand against each two unknown words, up to this number.
   private static let telltaleWords = 2
   /// The most words of a text for which two languages are compared by their clauses.
   private static let shortTextWords = 24
@@ -20,7 +21,10 @@ struct LanguageRecognition {
 
   /// - Parameter entries: those of the list `other`.
   init(_ entries: [WordLists.Entry] = []) {
-    foreignWords = Set(entries.filter { $0.section != .shared }.flatMap(\.words))
+    foreignWords = Set(entries.filter { $0.section == .common }.flatMap(\.words))
+    foreignEndings = entries.filter { $0.section == .endings }.flatMap(\.words).map {
+      $0.utf8.reversed()
+    }
     sharedWords = Set(entries.filter { $0.section == .shared }.flatMap(\.words))
   }
 
@@ -58,6 +62,10 @@ struct LanguageRecognition {
     } && !passage.meanings[sentence].contains { $0.isIn(.excludes) }
   }
 
+  private func isForeign(_ word: String) -> Bool {
+    foreignWords.contains(word) || foreignEndings.contains { word.utf8.reversed().starts(with: $0) }
+  }
+
   private static func affirmedWords(in passage: Passage) -> Int {
     Clause.all(in: passage.words.indices, of: passage).flatMap(\.affirmed)
       .count { passage.meanings[$0].isFinding }
@@ -65,21 +73,23 @@ struct LanguageRecognition {
 
   private func isWritten(in passage: Passage, known: Int, isBuiltIn: Bool) -> Bool {
     let words = zip(passage.words, passage.meanings).filter { !$0.0.hasDigit }
-    let unknown = words.filter { !$1.isKnown && !$1.stem.isEmpty }
-    let foreign = isBuiltIn ? unknown.count { foreignWords.contains($0.0.text) } : 0
+    let unknown = words.filter { !$1.isKnown }
+    let foreign = isBuiltIn ? unknown.count { isForeign($0.0.text) } : 0
     // Lists of Latin letters know nothing about the words of another script.
     let isLatin = words.allSatisfy { !$1.isKnown || $0.text.utf8.first ?? 0 < 0x80 }
     let otherScript = isLatin ? unknown.count { $0.0.text.utf8.first ?? 0 >= 0x80 } : 0
     // Any of these words could be a denial in a language without lists.
     let doubtful = unknown.count { !$1.isTechnical && $0.text.utf8.count > 1 }
     if doubtful + foreign + otherScript == 0 { return !passage.words.isEmpty }
-    // Medical terms are the same in many languages, so they prove none.
+    // Words of one or two letters are known by chance.
+    let short = isBuiltIn ? words.count { $1.isKnown && $0.text.utf8.count <= 2 } : 0
+    // Most findings have the same name in many languages, so they prove none.
     let telltale = words.count { word, meaning in
-      meaning.isKnown && !meaning.isFinding && word.text.utf8.count > 2
+      meaning.isKnown && (!meaning.isFinding || meaning.isIn(.common)) && word.text.utf8.count > 2
         && !sharedWords.contains(word.text)
     }
     return known > Self.knownForEachForeign * (foreign + otherScript)
-      && known * Self.wordsForEachKnown >= known + unknown.count
-      && (!isBuiltIn || telltale >= min(doubtful, Self.telltaleWords))
+      && (known - short) * Self.wordsForEachKnown >= known - short + unknown.count
+      && (!isBuiltIn || telltale >= min((doubtful + 1) / 2, Self.telltaleWords))
   }
 }
