@@ -133,7 +133,7 @@ def test_a_hold_refuses_each_door_with_its_reason(lab):
     sites.cluster.command("rm", free_file)
     sites.cluster.command("rm", "--undo", file)
     assert sites.get(file) == encoded(one)
-    assert "1 legal hold" in sites.run("export", lab.folder() / "all", "--all")[2]
+    assert sites.lines("not_exported", "export", lab.folder() / "all", "--all")[0]["holds"] == 1
 
     uploader = sites.cluster.admit("tom", "uploader")
     refusal(sites, "admin", "hold", "--release", number, code=77, config=uploader)

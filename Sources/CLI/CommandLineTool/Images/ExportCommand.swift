@@ -37,7 +37,8 @@ struct ExportCommand: ClusterCommand {
       whose corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids, \
       reason and cause for each file that --pseudonymised leaves out; then one {"type":"summary"} \
       with exported, series, studies, patients, failed, painted, withheld and not_pseudonymised \
-      (files left out), and with --all omitted_list_entries.
+      (files left out), and with --all omitted_list_entries. With --all, a line \
+      {"type":"not_exported"} counts the legal holds and rules that stay behind.
 
       Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
       their check; 65 a Patient ID may mean several people; 66 nothing matches; 74 the folder \
@@ -115,6 +116,7 @@ struct ExportCommand: ClusterCommand {
       let holds = try await site.retention(.listHolds(Empty())).holds.count
       let rules = try await site.retention(.listRules(Empty())).rules.count
       guard holds + rules > 0 else { return }
+      output.emit(["type": "not_exported", "holds": JSONValue(holds), "rules": JSONValue(rules)])
       output.remark(
         "the export lacks \(Units.count(holds, "legal hold")) and \(Units.count(rules, "rule")) of"
           + " retention; 'sfmedir admin hold' and 'sfmedir admin retention' list them")

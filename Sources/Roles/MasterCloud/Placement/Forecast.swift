@@ -4,36 +4,43 @@ import Messages
 
 /// Measures how fast the archive grows, and says when each slave will be full
 /// (docs/design/retention.md#the-forecast).
-final class Forecast: Sendable {
-  private let state: ClusterState
-  /// The worker's last rate in encrypted bytes a day, if it took too many objects for a call.
-  private let slowRate = Locked<Double?>(nil)
-  private let isNeeded = Wakeup()
+struct Forecast: Sendable {
+  /// What the worker and the calls share.
+  struct Memory: Sendable {
+    /// The worker's last rate in encrypted bytes a day, if it took too many objects for a call.
+    let slowRate = Locked<Double?>(nil)
+    let isNeeded = Wakeup()
+  }
+
+  let state: ClusterState
+  let memory: Memory
 
   private static let sampledObjects = 500
   private static let window = Duration.days(30)
   private static let objectsAtOnce = 2000
   private static let longestDays = 36_500.0
 
-  init(state: ClusterState) { self.state = state }
-
   func start(on workers: Workers) {
     let pause = Duration.seconds(600)
-    workers.start(Worker("forecast", every: pause, wakeOn: isNeeded, priority: .utility)) {
-      [self] in
+    workers.start(Worker("forecast", every: pause, wakeOn: memory.isNeeded, priority: .utility)) {
+
       let measured = try await measure(atMost: .max)
-      slowRate.withLock { $0 = measured.objects < Self.objectsAtOnce ? nil : measured.rate }
+      memory.slowRate.withLock { $0 = measured.objects < Self.objectsAtOnce ? nil : measured.rate }
       return .idle
     }
   }
 
   /// Adds the forecast to the slaves of a status.
   func complete(_ status: inout ClusterStatusReply) async throws {
-    var rate = slowRate.withLock { $0 }
+    var rate = memory.slowRate.withLock { $0 }
     if rate == nil {
       let measured = try await measure(atMost: Self.objectsAtOnce)
       // A part of the objects would give too late a day.
-      if measured.objects < Self.objectsAtOnce { rate = measured.rate } else { isNeeded.signal() }
+      if measured.objects < Self.objectsAtOnce {
+        rate = measured.rate
+      } else {
+        memory.isNeeded.signal()
+      }
     }
     let latest = try await state.read {
       try $0.objectTable.shadowsOfLatestObjects(Self.sampledObjects)

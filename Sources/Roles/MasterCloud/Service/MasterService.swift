@@ -32,7 +32,6 @@ public final class MasterService: Sendable {
   private let keyControl: Channel?
   let reader: ShadowReader
   let survey: RepairSurvey
-  private let forecast: Forecast
   let repair: ClusterRepair
   private let foreground = ForegroundGauge()
   let uploads: UploadPipeline
@@ -49,6 +48,7 @@ public final class MasterService: Sendable {
   let erasures: OrderedErasure
   private let closedAt = Locked<[KeyID: UInt64]>([:])
   private let foundTolerance = Locked<ToleranceSurvey.Finding?>(nil)
+  private let growth = Forecast.Memory()
   private let massRemoval: LossAlarm
   /// The last bulletin of the key control entity, or nil if there is none.
   let bulletin = Locked<Bulletin?>(nil)
@@ -93,7 +93,6 @@ public final class MasterService: Sendable {
     lock = try Self.lock(directory)
     let state = try await Self.openState(node, cluster, directory, configuration, audit)
     self.state = state
-    forecast = Forecast(state: state)
     // The guard holds the voter's log, so the voter must not hold the guard.
     let notifyGuard = Locked<@Sendable () -> Void>({})
     let voter = try await Self.openVoter(
@@ -148,6 +147,8 @@ public final class MasterService: Sendable {
   var poller: SlavePoller {
     SlavePoller(state: state, slaves: slaves, restores: restores)
   }
+
+  private var forecast: Forecast { Forecast(state: state, memory: growth) }
 
   private var toleranceSurvey: ToleranceSurvey {
     ToleranceSurvey(
