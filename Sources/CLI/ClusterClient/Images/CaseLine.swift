@@ -76,8 +76,8 @@ package enum CaseLine {
   }
 
   /// Returns the text for the label column of a table of series: the passages of the series'
-  /// reports that contain the searched words, in quotes, and then the series' labels. A passage that
-  /// suspects or denies the words is marked.
+  /// reports that contain the searched words, in quotes, and then the series' labels. A passage
+  /// that suspects or denies the words is marked.
   ///
   /// The text begins with "(literal)" if the search could not recognize negations in a report's
   /// language. It is "(report)" if the series has a report but nothing else to show.

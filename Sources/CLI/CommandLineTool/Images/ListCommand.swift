@@ -40,11 +40,12 @@ struct ListCommand: ClusterCommand {
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
       cannot be decrypted; places (labels with a frame or a box), dicom, pseudonymised, \
       stays_at_site, damage and no_case if they apply; with --text a line {"type":"apart"} with \
-      reason and the keys of a series for each one that is listed apart; at last one {"type":"summary"} with \
-      patients, studies, series, files, bytes, uncompared_series if a filter could not compare \
-      some, with --text apart (suspected, unknown, has_sentence_model, unembedded), and while \
-      the masters do not answer as_of_milliseconds and omitted_files. With --from, first a line {"type":"unmatched"} with \
-      line and error for each row without a case.
+      reason and the keys of a series for each one that is listed apart; at last one \
+      {"type":"summary"} with patients, studies, series, files, bytes, uncompared_series if a \
+      filter could not compare some, with --text apart (suspected, unknown, has_sentence_model, \
+      unembedded), and while the masters do not answer as_of_milliseconds and omitted_files. \
+      With --from, first a line {"type":"unmatched"} with line and error for each row without a \
+      case.
 
       Exit codes: 0, also if no filter matches; 1 some records cannot be read, or rows have no \
       case; 65 a table is invalid; 66 an id is unknown.

@@ -58,8 +58,8 @@ struct QueryCommand: ClusterCommand {
       with --by-code: distance), file_id, series_id, study_id, patient_id, site, frame (from 1), \
       slice (from 1), slices, modality, plane, patient, labels, file_name, format, width, height, \
       frames, file_bytes, dicom, group, in the group of a finding clause, \
-      with --region matched_box and matched_label, with --text \
-      clauses and searched_literally, with --out path, and error if the original is missing; \
+      with --region matched_box and matched_label, with --text clauses, \
+      verdicts and searched_literally, with --out path, and error if the original is missing; \
       then one \
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
       with groups of findings findings (kind, plausible, used, caution), \

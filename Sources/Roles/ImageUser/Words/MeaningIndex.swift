@@ -222,8 +222,8 @@ actor MeaningIndex {
     let matches: SeriesSet
     var scores: [Key: Float] = [:]
 
-    /// The number of most similar clauses that refine a search (Rocchio, 1971). They bring the words
-    /// of reports into a search in lay words.
+    /// The number of most similar clauses that refine a search (Rocchio, 1971). They bring the
+    /// words of reports into a search in lay words.
     private static let examples = 3
 
     /// - Parameter vectors: one for each wording of the finding.

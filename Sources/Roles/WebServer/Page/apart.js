@@ -5,7 +5,8 @@ import { button, changed, counted, h, joined, link } from "./dom.js";
 
 /**
  * @typedef {"suspected" | "unknown" | "related"} Reason
- * @typedef {{id: string, study_id: string, width: number, reason: Reason}} Case
+ * @typedef {{id: string, study_id: string, width: number, date: string, pseudonymised: boolean,
+ *   reason: Reason}} Case
  * @typedef {{suspected: number, unknown: number, unembedded: number, has_sentence_model: boolean,
  *   cases: Case[]}} Apart
  */
