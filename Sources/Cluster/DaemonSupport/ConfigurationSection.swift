@@ -189,17 +189,22 @@ extension ConfigurationSection {
     return text
   }
 
-  /// Reads a table whose keys the operator chooses. Each has an absolute path, or a list of them.
-  public func absolutePathsByKey(_ key: String) throws(ConfigurationError) -> [String: [String]] {
+  /// Reads a setting that is an absolute path, or a table with such a path as its `default`. The
+  /// operator chooses the table's other keys. Each has an absolute path, or a list of them.
+  public func pathOrTable(_ key: String) throws(ConfigurationError) -> (
+    path: String?, others: [String: [String]]
+  ) {
+    guard case .table = scope.values[key] else { return (try optionalAbsolutePath(key), [:]) }
     let table = try table(key)
+    let defaultKey = "default"
     var paths: [String: [String]] = [:]
-    for name in table.scope.values.keys.sorted() {
+    for name in table.scope.values.keys.sorted() where name != defaultKey {
       paths[name] = try table.oneOrMore(name)
       if let path = paths[name]?.first(where: { !$0.hasPrefix("/") }) {
         throw table.invalid(name, "has '\(path)'; the path must begin with /")
       }
     }
-    return paths
+    return (try table.absolutePath(defaultKey), paths)
   }
 
   /// Reads the source of the seal key of a master, an owner or a user: one of the settings of

@@ -16,8 +16,7 @@ extension NodeDaemon {
     let masters = try file.masters()
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")
-    let encoderPath = try file.optionalAbsolutePath("encoder")
-    let furtherPaths = try file.absolutePathsByKey("encoders")
+    let (encoderPath, furtherPaths) = try file.pathOrTable("encoder")
     let detectorFolder =
       try file.optionalAbsolutePath("text_detector") ?? TextDetector.packagedFolder
     let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)

@@ -19,9 +19,8 @@ extension NodeDaemon {
     let masters = try file.masters()
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")
-    let encoderPath = try file.optionalAbsolutePath("encoder")
+    let (encoderPath, furtherPaths) = try file.pathOrTable("encoder")
     let sentencePath = try file.optionalAbsolutePath("sentence_model")
-    let furtherPaths = try file.absolutePathsByKey("encoders")
     func paths(_ key: String, _ paths: [String]) throws -> [String] {
       if paths.allSatisfy({ $0.hasPrefix("/") }) { return paths }
       throw file.invalid(key, "each path must begin with /")

@@ -36,7 +36,7 @@ public struct ModelSet: Sendable {
   }
 
   /// Reads the files of the network for hash codes (`modelPath`), of the default encoder
-  /// (`encoderPath`), of the setting `encoders` (`furtherPaths`), and of the heads that were learned
+  /// (`encoderPath`), of the other encoders (`furtherPaths`), and of the heads that were learned
   /// across sites. Blocks on the disk.
   ///
   /// There is no encoder if its path is nil or its file is missing, because it may not have been

@@ -63,7 +63,7 @@ import Testing
     (["XRAY": ["other"]], "encoder", "'XRAY', which is neither a modality"),
     (["DX": ["other"], "dx": ["encoder"]], "encoder", "one file for DX"),
     (["DX": ["absent"]], "encoder", "/absent cannot be used"),
-    (["DX": ["encoder"]], "absent", "needs the file of 'encoder'"),
+    (["DX": ["encoder"]], "absent", "needs the file of its 'default'"),
   ])
   func aBadTableIsExplained(table: [String: [String]], standard: String, message: String) throws {
     let error = try #require(throws: (any Error).self) {

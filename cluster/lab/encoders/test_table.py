@@ -3,6 +3,7 @@
 import base64
 import http.server
 import json
+import re
 import ssl
 import threading
 
@@ -100,7 +101,8 @@ def test_a_modality_changes_its_encoder_while_searches_stay_right(lab, chromium,
 
     def name_table(node):
         file = cluster.folder / f"config/{node}.toml"
-        file.write_text(f'encoders = {{ mr = "{folder}/small.json" }}\n' + file.read_text())
+        table = f'encoder = {{ default = "{encoder}", mr = "{folder}/small.json" }}'
+        file.write_text(re.sub("(?m)^encoder = .*", table, file.read_text()))
         cluster.dev("up", "--restart", node)
 
     def summary(modality):

@@ -70,7 +70,7 @@ extension NodeStatusReply {
     let tables = [self, other].map { $0.furtherEncoders.filter { !$0.modalities.isEmpty } }
     guard tables[0] != tables[1] else { return lines }
     return lines + [
-      "\(node) and \(other.node) have different encoders for some modality; give 'encoders' the"
+      "\(node) and \(other.node) have different encoders for some modality; give 'encoder' the"
         + " same files"
     ]
   }

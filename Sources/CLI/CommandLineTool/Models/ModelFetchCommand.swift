@@ -23,7 +23,7 @@ struct ModelFetchCommand: ToolCommand {
       slices and queries, so it needs https://, except on this machine.
 
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
-      configuration of owners and users, or 'encoders' for single modalities \
+      configuration of owners and users, also for single modalities \
       (docs/operate/change-the-model.md).
 
       With --text-detector it gets the two ONNX files of PP-OCRv4 instead, from the hub or a \

@@ -13,7 +13,7 @@ public struct EncoderTable: Sendable {
   /// The slots of the modalities that do not use the default encoder.
   private var slots: [String: UInt8] = [:]
 
-  /// The key of the setting `encoders` that names former encoders.
+  /// The key of the setting `encoder` that names former encoders.
   public static let formerKey = "former"
   private static let maximumCount = 16
   /// The modalities of DICOM (PS3.3 C.7.3.1.1.1) whose files have pictures.
@@ -44,17 +44,17 @@ public struct EncoderTable: Sendable {
     return UInt8(all.count - 1)
   }
 
-  /// Reads the files of the settings `encoder` and `encoders`. Blocks on the disk.
+  /// Reads the files of the setting `encoder`. Blocks on the disk.
   ///
   /// The default encoder may not have been downloaded yet; the table is then empty. Every other
   /// missing or damaged file is an error.
   ///
-  /// - Parameter paths: the paths of each key of `encoders`.
+  /// - Parameter paths: the paths of each key of its table besides `default`.
   public init(standardPath: String?, paths: [String: [String]]) throws {
-    func refusal(_ reason: String) -> RPCError { RPCError(.noModel, "'encoders' \(reason)") }
+    func refusal(_ reason: String) -> RPCError { RPCError(.noModel, "'encoder' \(reason)") }
     guard let standardPath, try Runtime.disk.contains(standardPath) else {
       guard paths.isEmpty else {
-        throw refusal("needs the file of 'encoder' for all other pictures")
+        throw refusal("needs the file of its 'default' for all other pictures")
       }
       self.init()
       return
