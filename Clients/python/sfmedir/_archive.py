@@ -17,6 +17,7 @@ import pandas as pd
 from tqdm.auto import tqdm
 
 from sfmedir import _duplicates, _originals, _volume
+from sfmedir._answers import Answers
 from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
 from sfmedir._findings import Findings
 from sfmedir._http import Connection, Error, checked
@@ -32,13 +33,7 @@ Named = pd.DataFrame | str | Iterable[str]
 CHANGES = 1000
 # The limits of one search: files that travel inside JSON, and results.
 BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
-WARNINGS = {
-    "incomplete": "searches have not compared all cases",
-    "encoder_failed": "searches are less accurate, because the encoder has failed",
-    "example_ignored": "searches have ignored an example that is not available",
-    "only_noise": "queries show only noise",
-    "middle_tile": "queries are mosaics, of which only the middle tile was compared",
-}
+
 
 
 def connect(
@@ -145,9 +140,7 @@ class Archive:
             item for one in _items(queries) for item in ([one] if _is_id(one) else files_in(one))]
         count = max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1)))
         batches = in_batches(named, count, BATCH_BYTES, _size)
-        rows, problems, remarks = [], {}, {}
-        facts = {"findings": {}, "not_compared": {}, "encoder": {}}
-        uncompared = 0
+        found = Answers()
 
         def search(batch: list[Any]) -> list[dict[str, Any]]:
             answers = self._search(batch, params)
@@ -161,24 +154,15 @@ class Archive:
         with progress(len(named), "search", "queries") as bar:
             for batch, answers in in_parallel(search, batches, 2):
                 for query, answer in zip(batch, answers):
-                    rows += [{"query": str(query)} | result for result in answer["results"]]
-                    if "problem" in answer:
-                        problems[str(query)] = answer["problem"]["detail"]
-                    uncompared = max(uncompared, answer.get("uncompared_series", 0))
-                    for key in facts.keys() & answer.keys():
-                        facts[key][str(query)] = answer[key]
-                    if answer.get("remarks"):
-                        remarks[str(query)] = answer["remarks"]
+                    found.add(str(query), answer)
                 bar.update(len(batch))
-        if problems and len(problems) == len(named):
-            raise Error(": ".join(next(iter(problems.items()))), 400)
-        _warn("queries have failed", problems)
-        for remark, text in WARNINGS.items():
-            _warn(text, {
-                query: "see attrs['remarks']" for query in remarks if remark in remarks[query]})
-        warn_of_gaps(uncompared)
-        table = self._table(rows)
-        table.attrs.update(facts, problems=problems, remarks=remarks)
+        if found.problems and len(found.problems) == len(named):
+            raise Error(": ".join(next(iter(found.problems.items()))), 400)
+        for text, queries in found.warnings().items():
+            _warn(text, queries)
+        warn_of_gaps(found.uncompared)
+        table = self._table(found.rows)
+        table.attrs.update(found.facts, problems=found.problems, remarks=found.remarks)
         return table
 
     def upload(

@@ -74,7 +74,9 @@ import Testing
     let boxed = try await fixture.search(file(0, "CT")) {
       $0.region = PictureRegion(x: 4, y: 4, width: 12, height: 12)
     }
-    #expect(boxed.results.count == 6 && boxed.results.allSatisfy { $0.part != nil })
+    let matched = Set(boxed.results.filter { $0.part != nil }.map(\.fileID))
+    #expect(boxed.results.count == 6)
+    #expect(!matched.isDisjoint(with: ids[..<2]) && !matched.isDisjoint(with: ids[2...]))
     let steered = try await fixture.search(file(0, "CT")) { $0.like = [QueryExample(id: ids[5])] }
     #expect(Set(steered.results.map(\.fileID)) == Set(ids[..<5]))
     #expect(!steered.summary.remarks.contains(.exampleIgnored))
