@@ -82,6 +82,10 @@ final class FormatFuzz {
       let values = (0..<shape.reduce(1, *)).map { Float($0 % 7) / 100 }
       head.add(Tensor(shape: shape, elements: values), named: name, precision: .half)
     }
+    let named = #"{"campaign":"c","encoder":"e","kind":"k","names":["a"],"words":[""],"sites":[]}"#
+    var findings = SafetensorsWriter(metadata: ["findings": named])
+    let weights = [Float](repeating: 0.5, count: Embedding.count)
+    findings.add(Tensor(shape: [1, Embedding.count], elements: weights), named: "weights")
     let encoder = """
       {"model_type": "dinov2", "hidden_size": 32, "num_attention_heads": 2, "mlp_ratio": 1,
        "num_hidden_layers": 1, "patch_size": 28, "image_size": 224, "layer_norm_eps": 1e-6}
@@ -89,6 +93,7 @@ final class FormatFuzz {
     return [
       (try network.safetensors(), { try HashNetwork(safetensors: $0) }),
       (try head.encoded(), { try PooledHead(file: $0) }),
+      (try findings.encoded(), { try PooledFindings(file: $0) }),
       text(encoder) {
         guard case .object(let keys) = try JSONValue(parsing: $0) else { return nil }
         return try EncoderConfiguration(keys).shapes

@@ -13,6 +13,24 @@ import Testing
     #expect([0, 6, 7].map(terms.minimumParticipants(accepted:)) == [3, 3, 4])
   }
 
+  @Test func aHeadOfFindingsNeedsItsKindAndHasWordsOnlyForItsClasses() throws {
+    func head(_ keys: String) throws -> CampaignTerms.Head? {
+      let terms = """
+        {"name": "h", "purpose": "p", "contact": "c", "ends": "2099-12-31", "classes": ["a", "b"],
+         "weight_cap": 1000, "model_goes_to": "consortium", "hours": 1,
+         "head": {"label": "report", "encoder": "0123456789abcdef"\(keys)}}
+        """
+      return try CampaignTerms(parsing: Array(terms.utf8)).head
+    }
+    #expect(try head(#", "kind": "head CT", "words": {"b": "cyst"}"#)?.words == ["b": "cyst"])
+    for (keys, key) in [
+      ("", "head.kind"), (#", "kind": "k", "words": {"c": "x"}"#, "head.words.c"),
+    ] {
+      let error = #expect(throws: TermsError.self) { try head(keys) }
+      #expect(error?.key == key)
+    }
+  }
+
   @Test func otherKeysOfAStageAreItsRecipe() throws {
     let changes = """
       "participants": ["mo-1", "north/mo-2"], "aggregation": "trimmed", "trim": 2, "stages": \

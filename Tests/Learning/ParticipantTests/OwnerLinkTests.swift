@@ -65,6 +65,10 @@ struct SiteOwner {
     let changes: [(inout HeadQuestion) -> Void] = [
       { $0.maximumPictures += 1 }, { $0.minimumClassPatients += 1 }, { $0.label = "m" },
       { $0.classes = ["a"] }, { $0.termsDigest = [1] },
+      {
+        $0.kind = "chest X-ray"
+        $0.words = ["", ""]
+      },
     ]
     for change in changes {
       var other = question
