@@ -76,8 +76,16 @@ struct Backlog {
     return !arriving.isEmpty
   }
 
-  /// Stops holding back these series.
-  mutating func endSeries(_ uids: Set<String>) { for uid in uids { arriving[uid] = nil } }
+  /// Stops holding back the series of one move, and lets them share a stream. The owner then
+  /// commits small series together.
+  mutating func endSeries(_ uids: Set<String>) {
+    for uid in uids { arriving[uid] = nil }
+    let joining = uids.subtracting(running.compactMap(\.series))
+    guard joining.count > 1, let first = joining.min() else { return }
+    for at in waiting.indices where waiting[at].series.map(joining.contains) == true {
+      waiting[at].series = first
+    }
+  }
 
   /// Starts the oldest object that overtakes no copy of its instance, with others of its series,
   /// and returns them. A key object note overtakes no object.

@@ -137,6 +137,19 @@ import Testing
     }
   }
 
+  @Test func theSeriesOfOneMoveShareAStream() {
+    var backlog = Backlog(spoolBytes: 1 << 30)
+    for (number, series) in zip(1..., ["a", "b", "other", "a"]) {
+      let entry = SpoolEntry(
+        number: UInt64(number), kind: .object, title: "PACS", instance: "\(number)", series: series)
+      backlog.add(entry)
+      backlog.expectMore(like: entry, at: .now)
+    }
+    #expect(backlog.next().isEmpty)
+    backlog.endSeries(["a", "b"])
+    #expect(backlog.next().map(\.number) == [1, 2, 4] && backlog.next().isEmpty)
+  }
+
   @Test func theExpectedEndCountsOnlyTheAllowedHours() throws {
     let now = Runtime.clock.wallMilliseconds()
     #expect(DailyHours("always")?.span(for: 100_000, at: now) == 100_000)
