@@ -60,7 +60,8 @@ package struct ListedValues: OptionSet, Hashable, Sendable, CustomStringConverti
   /// lacks some letters.
   private static func differs(_ listed: String, from stored: String) -> Bool {
     if listed == stored { return false }
-    let (own, other) = (letters(of: listed), letters(of: stored))
+    let own = letters(of: listed)
+    let other = letters(of: stored)
     if own.isEmpty || own == other { return false }
     var rest = own[...]
     for letter in other {

@@ -206,7 +206,8 @@ import Testing
     try await Hospital.run { hospital throws in
       hospital.archive([study(1)[0].with(.instanceUID, "<b>1")])
       let replies = try await hospital.replies(to: ComparePacsRequest(kind: .proof))
-      let (statement, page) = (replies.flatMap(\.statement), replies.flatMap(\.page))
+      let statement = replies.flatMap(\.statement)
+      let page = replies.flatMap(\.page)
       let own = replies.map(\.certificates).joined().split(separator: "-----\n-----")[0] + "-----\n"
       let key = try #require(Certificate(pem: String(own))).publicKey
       #expect(key.isValid(replies.flatMap(\.signature), for: statement))

@@ -37,7 +37,11 @@ struct PeriodComparison: Sendable {
           ComparedStudy(
             date: $0.day.map { CalendarDay(number: $0).text } ?? "", problem: $0.text, isCut: true)
         }
-        for some in (lists + outcomes.map(\.message)).calls(sizeBytes: { $0.encodedByteCount }) {
+        // A second comparison of a study may add nothing.
+        let news = outcomes.filter {
+          $0.studies + $0.objects + $0.missing > 0 || !$0.faults.isEmpty
+        }
+        for some in (lists + news.map(\.message)).calls(sizeBytes: { $0.encodedByteCount }) {
           try await send(ComparePacsReply(studies: some))
         }
         for some in outcomes.flatMap(\.instanceUIDs).calls() {

@@ -52,6 +52,7 @@ const answer = (title, mood, text, detail) =>
 export function mirrorSection(mirror) {
   const years = withUncomparedDays(mirror);
   const undated = LETTERS[mirror.undated]?.[1] ?? "unknown";
+  const count = counted(mirror.undated_studies, "study", "studies");
   return [
     h("h2", `Mirror of ${mirror.pacs}`),
     h("div.answers", answers(mirror)),
@@ -67,7 +68,7 @@ export function mirrorSection(mirror) {
       "p.legend.muted",
       Object.values(LETTERS).map(([name, text]) => h("span", h(`i.${name}`), text)),
       h("span", h("i"), "no study"),
-      h("span", `Without a date: ${counted(mirror.undated_studies, "study", "studies")}, ${undated}`),
+      h("span", `Without a date: ${count}, ${undated}`),
     ),
   ];
 }
