@@ -179,9 +179,13 @@ extension Site {
 
   /// Compares up to 1000 studies of a PACS with the archive (`CheckInstancesRequest.compared`).
   package func compare(_ studies: [ListedStudy], readsContent: Bool) async throws -> [StoredStudy] {
+    if readsContent, let first = studies.first {
+      // The owner waits for masters until the deadline, so a short question finds an outage first.
+      _ = try await compare([ListedStudy(studyUid: first.studyUid)], readsContent: false)
+    }
     let request = CheckInstancesRequest(compared: studies, readsContent: readsContent)
     let reply = try await call(
-      ImageOwnerMethods.checkInstances, request, seconds: readsContent ? 3000 : 120)
+      ImageOwnerMethods.checkInstances, request, seconds: readsContent ? 3000 : 60)
     guard !reply.compared.isEmpty || studies.isEmpty else {
       throw RPCError(.unimplemented, "the owner's daemon has an older version; upgrade it")
     }

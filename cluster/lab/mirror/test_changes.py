@@ -1,6 +1,7 @@
 """A PACS that cuts its lists, corrects, grows and goes away, and what users see of it."""
 
 import datetime
+import os
 import re
 import time
 
@@ -103,18 +104,32 @@ def test_the_mirror_follows_a_merge_and_brings_back_nothing_that_was_taken_out(l
 
     for slave in ("scs-1", "scs-2"):
         site.cluster.dev("down", "--kill", slave)
-    assert site.pacs("proof")[0] == 1
+    code, [proof] = site.pacs("proof")
+    assert code == 1 and proof["interruption"]
 
 
-def test_fetching_keeps_to_the_rate(lab):
+def test_fetching_keeps_to_the_rate_and_a_proof_reads_the_bytes(lab):
     site = Site(lab, "--no-web")
-    large = {"Rows": 1024, "Columns": 1024, "PixelData": bytes(1 << 20)}
     study = new_study()
-    pacs = Orthanc.limited(lab, [as_file(scan(study, at, **large)) for at in range(8)])
+    objects = [
+        scan(study, at, Rows=1024, Columns=1024, PixelData=os.urandom(1 << 20)) for at in range(8)
+    ]
+    pacs = Orthanc.limited(lab, list(map(as_file, objects)))
     site.start(pacs, mirror="off at 1 MiB/s")
     began = time.monotonic()
     assert site.pacs("sync")[1][-1]["fetched"] == 8
     assert time.monotonic() - began > 7
+    assert site.pacs("proof")[0] == 0
+
+    for segment in site.cluster.folder.glob("state/scs-*/**/*.segment"):
+        size = len(segment.read_bytes().rstrip(b"\0"))
+        if size > 1 << 20:
+            with segment.open("r+b") as file:
+                file.seek(size // 2)
+                file.write(os.urandom(size // 4))
+    code, [proof] = site.pacs("proof")
+    assert code == 1 and [one["cause"] for one in proof["differences"]] == ["unreadable"]
+    assert 0 < proof["readable"]["objects"] < 8
 
 
 def test_health_shows_the_calendar_and_a_mirror_that_falls_behind(lab, chromium, options):

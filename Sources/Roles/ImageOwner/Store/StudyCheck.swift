@@ -123,7 +123,11 @@ struct StudyCheck {
     try await files.open(copies)
     for copy in copies {
       do { try await files.content(of: copy).forEachPiece { _ in } } catch {
-        if Task.isCancelled || (error as? RPCError)?.code == .deadlineExceeded { throw error }
+        // An outage says nothing about this file.
+        let isOutage = (error as? RPCError).map {
+          [.unavailable, .deadlineExceeded].contains($0.code) && $0.reason != .notEnoughShadows
+        }
+        if Task.isCancelled || isOutage == true { throw error }
         unreadable.insert(copy.file.fileID)
       }
     }
