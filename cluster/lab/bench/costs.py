@@ -27,13 +27,13 @@ SERIES_IN_UPLOAD = 500
 PARTS = 10
 
 
-def fill(cluster: DevCluster, folder: Path, count: int, side: int) -> str:
+def fill(cluster: DevCluster, folder: Path, count: int) -> str:
     """Uploads the series, and returns the id of the patient in the middle."""
     patients: list[str] = []
     for start in range(0, count, SERIES_IN_UPLOAD):
         folder.mkdir()
         for number in range(start, min(count, start + SERIES_IN_UPLOAD)):
-            for place, one in enumerate(tiny_series(2, side)):
+            for place, one in enumerate(tiny_series(2)):
                 (folder / f"{number:06}-{place}.dcm").write_bytes(encoded(one))
             patients.append(one.PatientID)
         cluster.command("upload", folder)
@@ -98,10 +98,10 @@ def erasure(cluster: DevCluster, patient: str) -> dict[str, object]:
     }
 
 
-def measure(root: Path, count: int, side: int, options: list[str]) -> dict[str, object]:
+def measure(root: Path, count: int, options: list[str]) -> dict[str, object]:
     with Lab(root) as lab:
         cluster = lab.cluster("--no-web", *options, scs=NO_DELAY)
-        patient = fill(cluster, lab.folder() / "series", count, side)
+        patient = fill(cluster, lab.folder() / "series", count)
         wait_until_quiet(cluster)
         slaves = sorted(cluster.folder.glob("state/scs-*"))
         check = ["check", *slaves, "--key", cluster.sheet, "--work", lab.folder()]
@@ -121,7 +121,6 @@ def measure(root: Path, count: int, side: int, options: list[str]) -> dict[str, 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--series", type=int, nargs="+", default=[3000, 30000], metavar="COUNT")
-    parser.add_argument("--side", type=int, default=16, help="the width of a slice in pixels")
     parser.add_argument("--slaves", default="5")
     parser.add_argument("--masters", default="2")
     parser.add_argument("--dir", help="a folder on a real disk; tmpfs counts no writes")
@@ -130,7 +129,7 @@ def main() -> int:
     sizes = []
     for count in sorted(arguments.series):
         with tempfile.TemporaryDirectory(prefix="sfmedir-costs-", dir=arguments.dir) as root:
-            sizes.append(measure(Path(root), count, arguments.side, options))
+            sizes.append(measure(Path(root), count, options))
         print(f"bench-costs: {json.dumps(sizes[-1])}", file=sys.stderr)
     smallest, largest = (float(str(size["other_bytes"])) for size in (sizes[0], sizes[-1]))
     if smallest <= 0:

@@ -51,10 +51,10 @@ def scan(pixels=None, syntax=uid.ExplicitVRLittleEndian, **values):
     return made
 
 
-def tiny_series(slices, side=16, **values):
-    """The slices of a new patient, by default with 16 by 16 pixels."""
+def tiny_series(slices, **values):
+    """The slices of a new patient, with 16 by 16 pixels."""
     same = patient() | {"ImageOrientationPatient": [1, 0, 0, 0, 1, 0]} | values
-    return [scan(picture(side), InstanceNumber=number, ImagePositionPatient=[0, 0, number], **same)
+    return [scan(picture(16), InstanceNumber=number, ImagePositionPatient=[0, 0, number], **same)
             for number in range(1, slices + 1)]
 
 
