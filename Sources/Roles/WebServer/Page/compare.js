@@ -107,7 +107,7 @@ class Reading {
       const title = item.isHidden ? `Case ${index + 1}` : undefined;
       item.card = card(item.found, item.href, { badge: `${index + 1}`, title });
       const { clause } = item.found;
-      if (clause) item.card.append(h("q", { title: clause }, clause));
+      if (clause) item.card.append(h("span.quote", h("q", { title: clause }, clause)));
       item.card.onclick = (event) => {
         if (event.ctrlKey || event.metaKey || event.shiftKey) return;
         event.preventDefault();
