@@ -22,7 +22,7 @@ package struct LabelLedger: Codable, Sendable {
   private(set) var stamps: [String: Stamp] = [:]
   /// The version of all objects, from which heads of findings learn. It is nil before any change.
   private(set) var cases: Stamp?
-  /// The series of the latest `withdrawals` of ``cases``, so that a head need not check all its own.
+  /// The series of the latest `withdrawals` of ``cases``, so that a head checks only these.
   private(set) var lostSeries: [UInt32]?
   /// The number of objects with each key.
   private var objects: [String: Int] = [:]

@@ -50,8 +50,8 @@ package struct StarterList: Sendable {
     }
   }
 
-  /// Returns the beginnings of the words that void a clause about a finding. A finding that a person
-  /// has saved has none.
+  /// Returns the beginnings of the words that void a clause about a finding. A saved finding has
+  /// none.
   static func exceptions(of finding: FindingDefinition) -> [String] {
     let own = all.first { $0.name == finding.source }?.exceptions
     return ["", finding.name].flatMap { own?[$0] ?? [] }
