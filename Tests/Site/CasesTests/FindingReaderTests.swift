@@ -46,6 +46,7 @@ import Words
     (0, "Heart size is normal. The lungs are clear, with normal volume.", []),
     (0, "Heart size normal with large right effusion.", ["pleural effusion"]),
     (0, "There is subcutaneous emphysema.", []),
+    (0, "Heart size and pulmonary vascular engorgement appear within limits of normal.", []),
     (0, "No effusion. Addendum: There is a small effusion.", ["pleural effusion"]),
     (1, "There are rib fractures. Splenic hemorrhage. Normal brain.", []),
     (1, "Mäßige Hirnatrophie. Keine Blutung, kein Infarkt.", ["atrophy"]),
