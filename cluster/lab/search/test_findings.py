@@ -9,12 +9,13 @@ import pytest
 from playwright.sync_api import expect
 
 import sfmedir
-from cluster.lab.harness import wait_for
+from cluster.lab.harness import PROGRAMS, ROOT, run, wait_for
 from cluster.lab.page.hospital import Hospital, press, settle
 from cluster.lab.postgresql.server import Server
 from cluster.lab.search.chests import EFFUSION, NORMAL, has_effusion, is_portable, write_chest
 
 PATIENTS = range(100, 190)
+TINY_ENCODER = ROOT / "Tests/Pictures/SimilarityTests/Resources/tiny-encoder"
 CAUTION = "A finding that is not shown is not excluded."
 
 
@@ -110,7 +111,10 @@ def test_a_reader_saves_a_finding_and_sees_groups_and_cards(lab, encoder, chromi
         page.screenshot(path=options.out / f"findings-{name}.png", full_page=True)
 
     look(f"search?id={hospital.db.cases(patient='CT-120').id[0]}", "groups", ".strip q")
-    assert page.locator(".strip h3").all_text_contents() == ["pleural effusion", "no listed finding"]
+    assert page.locator(".strip h3").all_text_contents() == [
+        "pleural effusion",
+        "no listed finding",
+    ]
     expect(page.locator(".notes")).to_contain_text(CAUTION)
     look("library?find=left effusion", "library", ".card")
     press(page, "Save as a finding…")
@@ -126,8 +130,10 @@ def test_a_reader_saves_a_finding_and_sees_groups_and_cards(lab, encoder, chromi
 
 
 @pytest.mark.timeout(3600)
-def test_a_pooled_head_learns_findings(lab, encoder, options):
+def test_a_pooled_head_learns_findings(lab, options):
     """The owners of a development cluster have one site, so each gives the same sums."""
+    encoder = lab.folder() / "encoder.safetensors"
+    run(PROGRAMS / "sfmedir", "admin", "model", "fetch", TINY_ENCODER, "--out", encoder)
     flags = ["--masters", 1, "--owners", 4, "--training", "--encoder", encoder]
     hospital = Hospital(lab, None, options, *flags)
     cluster, folder, patients = hospital.cluster, hospital.folder, range(1000, 2150)
