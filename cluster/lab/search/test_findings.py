@@ -1,5 +1,6 @@
 """Findings from reports at each door, on synthetic pictures: `make check WHAT=search`."""
 
+import functools
 import json
 import os
 import signal
@@ -154,22 +155,23 @@ def test_a_pooled_head_learns_findings(lab, options):
         "model_goes_to": "consortium",
         "hours": 1,
     }
+    learn = functools.partial(cluster.command, program="sfmedir-learn")
     (folder / "terms.json").write_text(json.dumps(terms))
-    cluster.command("campaign", "start", folder / "terms.json")
+    learn("campaign", "start", folder / "terms.json")
     for number in range(1, 5):
         person = {"config": cluster.folder / ("cli.toml" if number == 1 else f"cli-{number}.toml")}
-        check = cluster.command("federation", "check", "chests", check=False, **person)
+        check = learn("federation", "check", "chests", check=False, **person)
         cluster.set(f"mo-{number}", approved_head=check[0]["obstacle"].split('"')[1])
-        code = cluster.command("federation", "show", "chests", **person)[0]["code"]
-        cluster.command("federation", "accept", "chests", "--code", code, **person)
+        code = learn("federation", "show", "chests", **person)[0]["code"]
+        learn("federation", "accept", "chests", "--code", code, **person)
     wait_for(
         "the closing round",
-        lambda: [line.get("outcome") for line in cluster.command("campaign", "status", "chests")],
+        lambda: [line.get("outcome") for line in learn("campaign", "status", "chests")],
         until=lambda outcomes: "checked" in outcomes,
         seconds=600,
         pause=2,
     )
-    cluster.command("campaign", "export", "chests", "--out", folder)
+    learn("campaign", "export", "chests", "--out", folder)
     config = cluster.folder / "config/mu-1.toml"
     config.write_text(f'pooled_heads = ["{folder}/head.safetensors"]\n' + config.read_text())
     cluster.dev("up", "--restart", "mu-1")
