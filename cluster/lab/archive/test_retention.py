@@ -101,7 +101,7 @@ def test_officers_erase_just_the_list_that_they_saw(lab):
     further = another(old, StudyInstanceUID=old.StudyInstanceUID)
     lines = sites.run("upload", *sites.write([old, further, another(old)]))[1]
     statuses = {line["path"][-5:]: line["status"] for line in lines if line["type"] == "file"}
-    assert statuses == {"0.dcm": "dropped", "1.dcm": "dropped", "2.dcm": "stored"}
+    assert statuses == {"0.dcm": "skipped", "1.dcm": "skipped", "2.dcm": "stored"}
 
 
 def test_a_hold_refuses_each_door_with_its_reason(lab):
