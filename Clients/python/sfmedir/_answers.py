@@ -2,6 +2,8 @@
 
 from typing import Any
 
+from sfmedir._http import Error
+
 WARNINGS = {
     "incomplete": "searches have not compared all cases",
     "encoder_failed": "searches are less accurate, because the encoder has failed",
@@ -32,6 +34,11 @@ class Answers:
         self.uncompared = max(self.uncompared, answer.get("uncompared_series", 0))
         for key in self.facts.keys() & answer.keys():
             self.facts[key][query] = answer[key]
+
+    def require_any(self, queries: int) -> None:
+        """Raises the first problem if all queries have failed."""
+        if self.problems and len(self.problems) == queries:
+            raise Error(": ".join(next(iter(self.problems.items()))), 400)
 
     def warnings(self) -> dict[str, dict[str, str]]:
         """For the text of each warning, the queries that it concerns, each with its detail."""

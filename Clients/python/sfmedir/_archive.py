@@ -35,7 +35,6 @@ CHANGES = 1000
 BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
 
 
-
 def connect(
         url: str | None = None, token: str | None = None, *, authority: str | None = None,
 ) -> "Archive":
@@ -156,8 +155,7 @@ class Archive:
                 for query, answer in zip(batch, answers):
                     found.add(str(query), answer)
                 bar.update(len(batch))
-        if found.problems and len(found.problems) == len(named):
-            raise Error(": ".join(next(iter(found.problems.items()))), 400)
+        found.require_any(len(named))
         for text, queries in found.warnings().items():
             _warn(text, queries)
         warn_of_gaps(found.uncompared)
@@ -333,8 +331,7 @@ class Archive:
         """
         vectors = _duplicates.embeddings(self._features(cases), slices)
         cause = "it waits for the encoder, the archive has none, or no search finds this series"
-        missing = vectors.index[vectors[0].isna()]
-        _warn("rows have no embedding", dict.fromkeys(missing, cause))
+        _warn("rows have no embedding", dict.fromkeys(vectors.index[vectors[0].isna()], cause))
         return vectors
 
     def duplicates(self, cases: Named | None = None, correlation: float = 0.7) -> pd.DataFrame:

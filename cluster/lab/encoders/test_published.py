@@ -17,11 +17,17 @@ CHEST = "the shape of RAD-DINO"
 
 
 def pictures(folder):
-    """Grey and colour phantoms: square, wide and tall, larger and smaller than the inputs."""
-    run(PROGRAMS / "sfmedir", "dev", "phantom", "--out", folder / "phantoms", "--count", 3)
-    greys = [Image.open(path).convert("L") for path in sorted(folder.glob("phantoms/**/*.png"))]
-    colour = Image.merge("RGB", greys[:3])
-    made = [greys[0].resize((701, 580)), colour.resize((180, 241)), greys[1].resize((512, 512))]
+    """Grey and colour pictures: wide, tall and square, larger and smaller than the inputs."""
+    random = np.random.default_rng(1)
+
+    def clouds(side, *channels):
+        return Image.fromarray(random.integers(0, 256, (side, side, *channels), dtype=np.uint8))
+
+    made = [
+        clouds(9).resize((701, 580)),
+        clouds(40, 3).resize((180, 241)),
+        clouds(128).resize((512, 512), Image.NEAREST),
+    ]
     for number, picture in enumerate(made):
         picture.save(folder / f"{number}.png")
     return [folder / f"{number}.png" for number in range(len(made))]
