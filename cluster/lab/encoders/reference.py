@@ -1,7 +1,7 @@
 """The reference library, in an environment of its own.
 
 reference.py embed MODEL PICTURE...   prints the embedding of each picture, as JSON
-reference.py chest FOLDER             writes a model with RAD-DINO's shape, and random weights
+reference.py chest FOLDER             writes two random layers with the sizes of RAD-DINO
 """
 
 import json
@@ -38,7 +38,7 @@ def embed(name: str, paths: list[str]) -> None:
 
 def write_chest_model(folder: str) -> None:
     torch.manual_seed(1)
-    sizes = transformers.Dinov2Config(image_size=518, patch_size=14)
+    sizes = transformers.Dinov2Config(image_size=518, patch_size=14, num_hidden_layers=2)
     transformers.Dinov2Model(sizes).save_pretrained(folder)
     transformers.BitImageProcessor(
         size={"shortest_edge": 518},
