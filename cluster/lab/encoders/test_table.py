@@ -123,7 +123,7 @@ def test_a_modality_changes_its_encoder_while_searches_stay_right(lab, chromium,
     wait_for("the new embeddings", lambda: summary("MR") == ("small", 0))
     assert summary("CT") == (STANDARD, 0)
     cluster.wait_until_working()
-    assert len(cluster.command("query", scans["CT"][0], "--any-kind")) == 6 + 1
+    assert len(cluster.command("query", scans["CT"][0], "--any-kind", "-k", 10)) == 6 + 1
 
     found = db.search([scans["CT"][0], scans["MR"][0]])
     assert list(found.attrs["encoder"].values()) == [STANDARD, "small"]
