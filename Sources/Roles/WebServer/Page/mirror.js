@@ -65,7 +65,7 @@ export function mirrorSection(mirror) {
         years.map(yearRow),
       ),
     h(
-      "p.legend.muted",
+      "p.day-legend.muted",
       Object.values(LETTERS).map(([name, text]) => h("span", h(`i.${name}`), text)),
       h("span", h("i"), "no study"),
       h("span", `Without a date: ${count}, ${undated}`),
