@@ -27,6 +27,14 @@ import Testing
     }
   }
 
+  @Test func smallStudiesAreListedTogether() async throws {
+    try await Hospital.run { hospital throws in
+      hospital.archive((1...12).flatMap { study($0, objects: 2) })
+      #expect(try await hospital.sync(.list).map(\.missing) == Array(repeating: 2, count: 12))
+      #expect(hospital.state.finds.count { $0 == "IMAGE" } == 3)
+    }
+  }
+
   @Test func studiesThatNoKeyTellsApartAreReported() async throws {
     try await Hospital.run { hospital throws in
       hospital.change { $0.habits.limit = (6, .success) }

@@ -31,6 +31,8 @@ final class RemotePACS: Sendable {
   let arrivals: Arrivals
   let peer: PACSPeer
   let memory = Locked(Memory())
+  /// The number of joint listings in a row that have not agreed with the stated numbers.
+  let jointFailures = Locked(0)
   /// The calling titles under which the PACS sends what it is asked for.
   let senders = Locked<Set<String>>([])
   /// The time until which one batch runs at once, because the PACS has refused more.

@@ -38,9 +38,16 @@ struct Batch: Sendable {
         if studies[at].contents.doubt != nil { studies[at].movedWhole = [] }
       }
       for pass in 0...Self.passes {
+        let joint = try await JointListing(link: link, habits: comparison.habits)
+          .contents(of: open.map { studies[$0].study })
         for at in open {
           let earlier = pass == 0 ? nil : studies[at].contents
-          let contents = try await lister.contents(of: studies[at].study, after: earlier)
+          let contents =
+            if let known = joint[studies[at].study.uid] {
+              known
+            } else {
+              try await lister.contents(of: studies[at].study, after: earlier)
+            }
           studies[at].take(contents) { [comparison, remote] mark in
             comparison.trustsMemory && remote.memory.withLock { $0.confirmed.contains(mark) }
           }

@@ -32,8 +32,9 @@ struct Comparison: Sendable {
   /// How long an object that has failed twice is not asked for.
   var patience = Duration.zero
   var habits = ListingHabits()
-  /// The number of batches that run at once. It is 1 if the PACS serves only one.
-  private var lanes: Int { remote.serialUntil.withLock { $0 } > .now ? 1 : 4 }
+  /// The number of batches that run at once. Orthanc serves four associations, and its other peers
+  /// need one. It is 1 if the PACS serves only one.
+  private var lanes: Int { remote.serialUntil.withLock { $0 } > .now ? 1 : 3 }
 
   /// The most studies that are listed before they are compared, unless they are of one day.
   static let studiesInPart = 500

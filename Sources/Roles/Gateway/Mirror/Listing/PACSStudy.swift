@@ -70,6 +70,12 @@ extension DataSet {
   /// Returns the beginning of a text, because a match may be large.
   func short(_ tag: DicomTag) -> String { String(string(tag)?.prefix(200) ?? "") }
 
+  /// Whether a match of the series level is the gateway's own answer "Similar cases".
+  var isOfAnswerSeries: Bool {
+    string(.seriesDescription) == Self.answerDescription && string(.modality) == "OT"
+      && integer(.seriesNumber) == 9900
+  }
+
   /// Returns a number of related entities. Some archives state 0 if they do not count.
   func statedCount(_ tag: DicomTag) -> Int? { integer(tag).flatMap { $0 > 0 ? $0 : nil } }
 }

@@ -236,8 +236,7 @@ struct ContentsLister {
       }
       answer.entries[uid] = Entry(
         number: match.integer(level.number), stated: match.statedCount(.relatedInstances),
-        isAnswer: match.string(.seriesDescription) == DataSet.answerDescription
-          && match.string(.modality) == "OT" && match.integer(.seriesNumber) == 9900)
+        isAnswer: match.isOfAnswerSeries)
     }
     do {
       let status = try await link.find(query, match: take)
