@@ -178,7 +178,9 @@ def _limited_archive(lab, sites, objects, limit, ending):
         yield from ((0xFF00, one) for one in matching(event.identifier))
 
     Archive(lab, sites.gateway, C_FIND=find, C_MOVE=move)
-    code = sites.run("admin", "pacs", "sync", "--since", "2026-03-01", "--until", "2026-03-01")[0]
+    # This archive matches no text, so no search could rule out studies without a date.
+    code = sites.run("admin", "pacs", "sync", "--since", "2026-03-01", "--until", "2026-03-01",
+                     "--without-undated")[0]
     sites.gateway.drain()
     return code, _files(sites, objects[0])
 

@@ -68,7 +68,7 @@ export function mirrorSection(mirror) {
       "p.day-legend.muted",
       Object.values(LETTERS).map(([name, text]) => h("span", h(`i.${name}`), text)),
       h("span", h("i"), "no study"),
-      h("span", `Without a date: ${count}, ${undated}`),
+      h("span", `Without a date: ${mirror.undated === "w" ? "" : `${count}, `}${undated}`),
     ),
   ];
 }
