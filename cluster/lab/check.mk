@@ -87,7 +87,7 @@ pacs: python ## test the gateway with real DICOM peers; DATA=folder with dicom, 
 
 mirror: python ## migrate Orthanc and dcmqrscp, with kills; ARGUMENTS=--studies=5000 STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
-	@$(PROGRAMS)
+	@$(FAULTY_PROGRAMS)
 	@$(PYTEST) cluster/lab/mirror
 
 dicom: python ## test DICOM's rules, and DICOMweb with real clients; DATA= SERIES= STEPS=short
@@ -145,6 +145,12 @@ reader: python ## measure uploads while bombs and crashing files arrive; FILES=m
 	@cluster/install-dependencies.sh dcmtk
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/reader $(addprefix --hostile=,$(FILES))
+
+encoders: python ## compare published encoders with transformers, and run two in one cluster
+	@cluster/install-dependencies.sh chromium fonts-liberation
+	@cluster/lab/conda-environment.sh .build-servers/transformers pytorch-cpu torchvision transformers
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/encoders
 
 # Only the two ONNX files of this package are used, and their digests are those of the hub's.
 WEIGHTS = .build-servers/text-detector
