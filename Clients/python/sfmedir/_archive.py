@@ -114,8 +114,6 @@ class Archive:
         query = as_query(self._filters(filters), counts=False, apart=True, limit=1)
         found = self._json("GET", "cases", params=query).get("apart", {})
         table = self._table(found.pop("cases", []))
-        if table.empty:
-            table.insert(0, "reason", "")
         table.attrs.update(found)
         return table
 

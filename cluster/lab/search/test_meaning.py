@@ -31,7 +31,7 @@ def model(tmp_path_factory):
     path = os.environ.get("SFMEDIR_SENTENCE_MODEL")
     if not path:
         path = tmp_path_factory.mktemp("model") / "sentences.safetensors"
-        run([*FETCH, "--out", path], seconds=900)
+        run(*FETCH, "--out", path, seconds=900)
     return f'sentence_model = "{path}"\n'
 
 
@@ -68,8 +68,12 @@ def test_each_door_lists_other_wording_apart(lab, model, engine, chromium, optio
     lines = cluster.command("ls", "--text", "winding aorta")
     assert [line["patient"] for line in lines if line["type"] == "series"] == ["match"]
     assert [line["reason"] for line in lines if line["type"] == "apart"] == reasons
-    code, _, messages = cluster.attempt("export", folder / "cohort", "--text", "winding aorta")
-    assert code == 0 and "left out: 2 series" in messages
+    words = ["--text", "winding aorta", "--config", cluster.config]
+    shown = run(PROGRAMS / "sfmedir", "ls", *words).stdout
+    print(shown)
+    assert re.search('Only suspected.*suspected: "Possibly.*Related by.*"Tortuous', shown, re.S)
+    done = run(PROGRAMS / "sfmedir", "export", folder / "cohort", *words)
+    assert "left out: 2 series" in done.stderr
     assert len(list((folder / "cohort").rglob("*.png"))) == 1
 
     page = hospital.page()
@@ -90,7 +94,7 @@ def test_a_damaged_model_is_refused_and_a_missing_one_is_not(lab):
     folder = lab.folder()
     for name in ("sentencepiece.bpe.model", "sentences.safetensors"):
         (folder / name).write_bytes(b"damaged")
-    done = run([*FETCH, folder, "--out", folder / "out"], check=False)
+    done = run(*FETCH, folder, "--out", folder / "out", check=False)
     assert done.returncode == 65 and "SHA-256" in done.stderr and not (folder / "out").exists()
     site = Site(lab, "none", mu=f'sentence_model = "{folder}/out"\n')
     store(site, lab.folder(), [{"report": "Possible effusion."}])
@@ -98,7 +102,7 @@ def test_a_damaged_model_is_refused_and_a_missing_one_is_not(lab):
     assert list(apart.reason) == ["suspected"] and not apart.attrs["has_sentence_model"]
     (folder / "sentences.safetensors").rename(folder / "out")
     configuration = site.cluster.folder / "config/mu-1.toml"
-    done = run([PROGRAMS / "sfmedir-mu", "--check", "--config", configuration], check=False)
+    done = run(PROGRAMS / "sfmedir-mu", "--check", "--config", configuration, check=False)
     assert done.returncode != 0 and "fetch --sentences" in done.stderr
 
 
