@@ -86,7 +86,7 @@ def test_each_door_lists_other_wording_apart(lab, model, engine, chromium, optio
     page.locator("#apart-suspected .heading a").click()
     expect(page.locator(".quote").first).to_have_text("Suspected: Possibly a winding aorta")
 
-    cluster.command("withhold", apart.patient_id.iloc[-1])
+    cluster.command("admin", "study", "withhold", "--patient", "related")
     assert "related" not in list(db.apart(text="winding aorta").reason)
 
 
