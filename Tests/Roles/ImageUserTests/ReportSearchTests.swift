@@ -51,7 +51,7 @@ import Testing
   @Test func aFindingIsAbsentOnlyFromAReportThatWasReadToItsEnd() async throws {
     let normal = String(repeating: "The lungs are clear. ", count: 500)
     let texts = [
-      "No pleural effusion.", "Large pleural effusion.", "Pas d'épanchement dans la plèvre.",
+      "No pleural effusion.", "Large pleural effusion.", "Nessun versamento nella pleura.",
       String(normal.prefix(8128)), normal,
     ]
     for (patient, text) in zip(1..., texts) { try await store(report: text, of: patient) }
