@@ -54,7 +54,8 @@ class Site:
             if line["type"] == "file":
                 self.stored[line["file_id"]] = by_path[line["path"]]
                 by_path[line["path"]]["id"] = line["file_id"]
-        self.label(rows, patient="group")
+        if "group" in rows[0]:
+            self.label(rows, patient="group")
 
     def label(self, rows, **columns):
         once = {row["id"]: row for row in rows}.values()

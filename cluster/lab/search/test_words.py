@@ -36,7 +36,7 @@ def site(request, lab):
 
 def store(site, folder, rows):
     for number, row in enumerate(rows):
-        row.update(path=noise_png(folder / f"{number}.png", 32), group=f"p{number}")
+        row.update(path=noise_png(folder / f"{number}.png", 32))
     site.store(rows)
     site.label(rows, report="report")
 
