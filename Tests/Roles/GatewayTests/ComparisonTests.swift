@@ -27,6 +27,14 @@ import Testing
     }
   }
 
+  @Test func smallStudiesAreListedTogether() async throws {
+    try await Hospital.run { hospital throws in
+      hospital.archive((1...12).flatMap { study($0, objects: 2) })
+      #expect(try await hospital.sync(.list).map(\.missing) == Array(repeating: 2, count: 12))
+      #expect(hospital.state.finds.count { $0 == "IMAGE" } == 3)
+    }
+  }
+
   @Test func studiesThatNoKeyTellsApartAreReported() async throws {
     try await Hospital.run { hospital throws in
       hospital.change { $0.habits.limit = (6, .success) }
@@ -206,7 +214,8 @@ import Testing
     try await Hospital.run { hospital throws in
       hospital.archive([study(1)[0].with(.instanceUID, "<b>1")])
       let replies = try await hospital.replies(to: ComparePacsRequest(kind: .proof))
-      let (statement, page) = (replies.flatMap(\.statement), replies.flatMap(\.page))
+      let statement = replies.flatMap(\.statement)
+      let page = replies.flatMap(\.page)
       let own = replies.map(\.certificates).joined().split(separator: "-----\n-----")[0] + "-----\n"
       let key = try #require(Certificate(pem: String(own))).publicKey
       #expect(key.isValid(replies.flatMap(\.signature), for: statement))
