@@ -192,11 +192,12 @@ extension KeyControlService {
     if order.lifts != 0 { context.audit(detail: "lifts erasure \(order.lifts)") }
     if let same = checked.runningOrder(among: state.erasures) { return same }
     // The keys go at once, so the list of held sites must be current.
-    guard !order.wholeSite || state.format < 2 || reports.leader != nil else {
-      throw RPCError(.unavailable, "no leading master says whether the site has a legal hold")
-    }
+    let mayBeHeld = order.wholeSite && state.format >= 2 && reports.leader == nil
     return try await decide(Proposal(statement: checked.statement, site: order.site), context) {
-      try $0.order(order, $1, at: $2)
+      guard !mayBeHeld || !$1.isComplete else {
+        throw RPCError(.unavailable, "no leading master says whether the site has a legal hold")
+      }
+      return try $0.order(order, $1, at: $2)
     }
   }
 }
