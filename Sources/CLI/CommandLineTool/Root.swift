@@ -6,6 +6,8 @@ public struct SFMedIR: AsyncParsableCommand {
   public static let configuration = CommandConfiguration(
     commandName: "sfmedir",
     abstract: "Store medical images on untrusted clouds, and find similar cases.",
+    // The help must fit on one screen.
+    usage: "",
     discussion: "For servers, see 'sfmedir init', 'join', 'restore'; for training, sfmedir-learn.",
     version: "sfmedir \(Build.version) (\(Build.kind))",
     subcommands: [

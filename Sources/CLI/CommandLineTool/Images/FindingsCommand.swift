@@ -10,7 +10,7 @@ import Terminal
 struct FindingsCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "findings",
-    abstract: "Show and change the findings that the search learns from reports.",
+    abstract: "Show and change the findings that the search learns.",
     discussion: """
       A finding is a named search by words. The search learns it by itself from the reports that \
       affirm it, for each kind of picture. 'sfmedir query' offers it only if the pictures predict \
