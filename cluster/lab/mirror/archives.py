@@ -129,7 +129,13 @@ class Orthanc(Archive):
             environment=NO_DELAY,
             ready=lambda: listens(http) and listens(self.port),
         ).pid
-        self.http = httpx.Client(base_url=f"http://{HOST}:{http}", trust_env=False, timeout=3600)
+        # Orthanc closes an idle connection after a second, also while a request is on its way.
+        self.http = httpx.Client(
+            base_url=f"http://{HOST}:{http}",
+            headers={"Connection": "close"},
+            trust_env=False,
+            timeout=3600,
+        )
         lab.callback(self.http.close)
 
     @classmethod
