@@ -35,6 +35,8 @@ final class Draft {
   /// must replace them.
   private(set) var lost: Set<FileID> = []
   private var edited: [RowName: PlainRow] = [:]
+  /// The typed rows to which an edit has given a token. A later edit may have taken it away.
+  private var editedByToken: [[UInt8]: Set<RowName>] = [:]
   private var conditions: Set<RowName> = []
   private var absent: [RowName] = []
   /// What the masters have under each surveyed name. It stays empty below level 2.
@@ -162,7 +164,7 @@ final class Draft {
 
   /// Returns the loaded typed rows that will have this token after the commit, in order.
   func rows(withToken token: [UInt8]) -> [PlainRow] {
-    let names = storedByToken[token, default: []].union(edited.keys.filter { $0.kind == .typed })
+    let names = storedByToken[token, default: []].union(editedByToken[token, default: []])
     return names.map { self[$0] }.filter { $0.facts.tokens.contains(token) }
       .sorted { $0.name.id.lexicographicallyPrecedes($1.name.id) }
   }
@@ -172,7 +174,12 @@ final class Draft {
   /// Accesses a row as it will be after the commit.
   subscript(name: RowName) -> PlainRow {
     get { edited[name] ?? before(name) }
-    set { edited[name] = newValue }
+    set {
+      edited[name] = newValue
+      for token in newValue.facts.tokens where name.kind == .typed {
+        editedByToken[token, default: []].insert(name)
+      }
+    }
   }
 
   /// Makes the commit fail if another commit changes this row, even if the draft does not write it.
