@@ -24,7 +24,6 @@ struct DevConfigurationText {
     // Once the encoder is fetched, the changed configuration makes `dev up` restart the daemon.
     planner.encoder = Runtime.disk.exists(plan.encoderPath) ? plan.encoderPath : nil
     planner.textDetector = TextDetectorSource.setting(for: plan.textDetectorFolder, in: folder.path)
-    planner.sentenceModel = SentenceModelSource.chosenPath
     if plan.pagePort != 0 { planner.page = Address(host: "127.0.0.1", port: plan.pagePort) }
     for (role, nodes) in Dictionary(grouping: plan.nodes, by: \.role) {
       let all = nodes.map { ServiceClient.Endpoint($0.address, node: $0.name) }
@@ -49,9 +48,6 @@ struct DevConfigurationText {
     var planner = planner(preferring: 0)
     if own?.split(separator: "\n").contains(where: { $0.hasPrefix("text_detector") }) == true {
       planner.textDetector = nil
-    }
-    if own?.split(separator: "\n").contains(where: { $0.hasPrefix("sentence_model") }) == true {
-      planner.sentenceModel = nil
     }
     if let place = plan.nodes(.participant).firstIndex(of: node) {
       planner.named[.imageOwner] = planner.named[.imageOwner].map {

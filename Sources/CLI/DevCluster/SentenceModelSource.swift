@@ -1,6 +1,4 @@
 import Base
-import Glibc
-import Processes
 import SentenceModel
 import Terminal
 
@@ -13,25 +11,8 @@ package enum SentenceModelSource {
     ("sentencepiece.bpe.model", "cfc8146abe2a0488e9e2a0c56de7952f7c11ab059eca145a0a727afce0db2865"),
     ("model.safetensors", "eaa086f0ffee582aeb45b36e34cdd1fe2d6de2bef61f8a559a1bbc9bd955917b"),
   ]
-  private static let fileName = "sentences.safetensors"
 
-  package static var cachedPath: String { "\(EncoderSource.cachedPath.parentFolder)/\(fileName)" }
-
-  /// Returns the file for the users of a development cluster, or nil for none: the one that
-  /// SFMEDIR_SENTENCE_MODEL names, or else that of the package or the cache.
-  static var chosenPath: String? {
-    if let named = EncoderSource.variable("SFMEDIR_SENTENCE_MODEL") {
-      return named == EncoderSource.none ? nil : named.absolutePath
-    }
-    let packaged = "\(ChildProcess.programFolder.parentFolder)/share/sfmedir/models/\(fileName)"
-    return [packaged, cachedPath].first { Runtime.disk.exists($0) }
-  }
-
-  /// Throws if SFMEDIR_SENTENCE_MODEL names a missing file.
-  package static func checkChoice() throws {
-    guard let path = chosenPath, !Runtime.disk.exists(path) else { return }
-    throw CommandFailure(DiskError(.open, path, code: ENOENT), during: "the sentence model")
-  }
+  package static var cachedPath: String { SentenceModelFile.path(beside: EncoderSource.cachedPath) }
 
   /// Reads or downloads the model, checks its digests, and writes its converted file to `path`.
   ///

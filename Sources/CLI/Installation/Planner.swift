@@ -56,7 +56,6 @@ package struct Planner: Sendable {
   package var sealKeyFile = "/etc/credstore/sfmedir-kce.seal-key"
   package var model = "/usr/share/sfmedir/models/default.safetensors"
   package var encoder: String? = "/usr/share/sfmedir/models/encoder.safetensors"
-  package var sentenceModel: String? = "/usr/share/sfmedir/models/sentences.safetensors"
   /// The folder of the text detector, or nil for that of the package.
   package var textDetector: String?
   /// Lines of TOML for the first KCE; a standby inherits them. At first, one person is the only
@@ -121,9 +120,7 @@ package struct Planner: Sendable {
     case .imageOwner:
       Self.lines(["model": model, "encoder": encoder, "text_detector": textDetector])
     case .imageUser:
-      Self.lines([
-        "model": model, "encoder": encoder, "sentence_model": sentenceModel, "page_url": pageURL,
-      ])
+      Self.lines(["model": model, "encoder": encoder, "page_url": pageURL])
     case .participant: daemons("image_owner", .imageOwner)
     case .gateway:
       siteDaemons + Self.lines(["dicom_listen": Address(host: listenHost, port: 11112)])

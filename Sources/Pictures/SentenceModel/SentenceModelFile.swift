@@ -11,6 +11,11 @@ public struct SentenceModelError: Error, CustomStringConvertible {
 public enum SentenceModelFile {
   public static let maximumBytes = 512 << 20
 
+  /// Returns the path of the model that belongs to an encoder, whose own file may be missing.
+  public static func path(beside encoderPath: String) -> String {
+    "\(encoderPath.parentFolder)/sentences.safetensors"
+  }
+
   static let nameField = "sentence_model"
   static let headsField = "heads"
   static let tokenizer = "tokenizer"

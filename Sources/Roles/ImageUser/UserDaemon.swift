@@ -20,7 +20,7 @@ extension NodeDaemon {
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")
     let (encoderPath, furtherPaths) = try file.pathOrTable("encoder")
-    let sentencePath = try file.optionalAbsolutePath("sentence_model")
+    let sentencePath = encoderPath.map(SentenceModelFile.path(beside:))
     func paths(_ key: String, _ paths: [String]) throws -> [String] {
       if paths.allSatisfy({ $0.hasPrefix("/") }) { return paths }
       throw file.invalid(key, "each path must begin with /")

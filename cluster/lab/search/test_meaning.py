@@ -27,12 +27,13 @@ REPORTS = {
 
 @pytest.fixture(scope="session")
 def model(tmp_path_factory):
-    """The setting that names the model."""
-    path = os.environ.get("SFMEDIR_SENTENCE_MODEL")
-    if not path:
-        path = tmp_path_factory.mktemp("model") / "sentences.safetensors"
+    """A setting that leads to the model, and to no encoder of pictures."""
+    path = tmp_path_factory.mktemp("model") / "sentences.safetensors"
+    if given := os.environ.get("SFMEDIR_SENTENCE_MODEL"):
+        path.symlink_to(Path(given).resolve())
+    else:
         run(*FETCH, "--out", path, seconds=900)
-    return f'sentence_model = "{path}"\n'
+    return f'encoder = "{path.parent}/absent"\n'
 
 
 def embedded(db, text):
@@ -96,11 +97,12 @@ def test_a_damaged_model_is_refused_and_a_missing_one_is_not(lab):
         (folder / name).write_bytes(b"damaged")
     done = run(*FETCH, folder, "--out", folder / "out", check=False)
     assert done.returncode == 65 and "SHA-256" in done.stderr and not (folder / "out").exists()
-    site = Site(lab, "none", mu=f'sentence_model = "{folder}/out"\n')
+    models = lab.folder()
+    site = Site(lab, "none", mu=f'encoder = "{models}/absent"\n')
     store(site, lab.folder(), [{"report": "Possible effusion."}])
     apart = site.db.apart(text="effusion")
     assert list(apart.reason) == ["suspected"] and not apart.attrs["has_sentence_model"]
-    (folder / "sentences.safetensors").rename(folder / "out")
+    (folder / "sentences.safetensors").rename(models / "sentences.safetensors")
     configuration = site.cluster.folder / "config/mu-1.toml"
     done = run(PROGRAMS / "sfmedir-mu", "--check", "--config", configuration, check=False)
     assert done.returncode != 0 and "fetch --sentences" in done.stderr

@@ -225,7 +225,6 @@ struct DevUpCommand: ToolCommand {
     let chosenEncoder = try EncoderSource.chosenPath(option: encoder)
     settings.encoder = chosenEncoder ?? plan?.encoderPath ?? EncoderSource.standardPath
     settings.textDetector = try TextDetectorSource.chosenFolder() ?? plan?.textDetectorFolder
-    try SentenceModelSource.checkChoice()
     if settings.encoder == EncoderSource.standardPath {
       try await EncoderSource.provideStandard(output)
       // A person who chooses the encoder expects no download.

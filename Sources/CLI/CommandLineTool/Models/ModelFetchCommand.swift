@@ -32,9 +32,8 @@ struct ModelFetchCommand: ToolCommand {
       configuration of owners (docs/design/pixels.md).
 
       With --sentences it gets the multilingual model that finds other wording in reports, from \
-      the hub (480 MB) or a folder. 'sfmedir dev up' finds it by itself, or where \
-      SFMEDIR_SENTENCE_MODEL says. In a real cluster, set 'sentence_model' in the configuration \
-      of users (docs/design/meaning.md).
+      the hub (480 MB) or a folder. Users read it from the folder of their encoder \
+      (docs/design/meaning.md).
 
       EXAMPLE
         sfmedir admin model fetch
