@@ -27,12 +27,13 @@ REPORTS = {
 
 @pytest.fixture(scope="session")
 def model(tmp_path_factory):
-    """The setting that names the model."""
-    path = os.environ.get("SFMEDIR_SENTENCE_MODEL")
-    if not path:
-        path = tmp_path_factory.mktemp("model") / "sentences.safetensors"
-        run([*FETCH, "--out", path], seconds=900)
-    return f'sentence_model = "{path}"\n'
+    """A setting that leads to the model, and to no encoder of pictures."""
+    path = tmp_path_factory.mktemp("model") / "sentences.safetensors"
+    if given := os.environ.get("SFMEDIR_SENTENCE_MODEL"):
+        path.symlink_to(Path(given).resolve())
+    else:
+        run(*FETCH, "--out", path, seconds=900)
+    return f'encoder = "{path.parent}/absent"\n'
 
 
 def embedded(db, text):
@@ -68,8 +69,12 @@ def test_each_door_lists_other_wording_apart(lab, model, engine, chromium, optio
     lines = cluster.command("ls", "--text", "winding aorta")
     assert [line["patient"] for line in lines if line["type"] == "series"] == ["match"]
     assert [line["reason"] for line in lines if line["type"] == "apart"] == reasons
-    code, _, messages = cluster.attempt("export", folder / "cohort", "--text", "winding aorta")
-    assert code == 0 and "left out: 2 series" in messages
+    words = ["--text", "winding aorta", "--config", cluster.config]
+    shown = run(PROGRAMS / "sfmedir", "ls", *words).stdout
+    print(shown)
+    assert re.search('Only suspected.*suspected: "Possibly.*Related by.*"Tortuous', shown, re.S)
+    done = run(PROGRAMS / "sfmedir", "export", folder / "cohort", *words)
+    assert "left out: 2 series" in done.stderr
     assert len(list((folder / "cohort").rglob("*.png"))) == 1
 
     page = hospital.page()
@@ -82,7 +87,7 @@ def test_each_door_lists_other_wording_apart(lab, model, engine, chromium, optio
     page.locator("#apart-suspected .heading a").click()
     expect(page.locator(".quote").first).to_have_text("Suspected: Possibly a winding aorta")
 
-    cluster.command("withhold", apart.patient_id.iloc[-1])
+    cluster.command("admin", "study", "withhold", "--patient", "related")
     assert "related" not in list(db.apart(text="winding aorta").reason)
 
 
@@ -90,15 +95,16 @@ def test_a_damaged_model_is_refused_and_a_missing_one_is_not(lab):
     folder = lab.folder()
     for name in ("sentencepiece.bpe.model", "sentences.safetensors"):
         (folder / name).write_bytes(b"damaged")
-    done = run([*FETCH, folder, "--out", folder / "out"], check=False)
+    done = run(*FETCH, folder, "--out", folder / "out", check=False)
     assert done.returncode == 65 and "SHA-256" in done.stderr and not (folder / "out").exists()
-    site = Site(lab, "none", mu=f'sentence_model = "{folder}/out"\n')
+    models = lab.folder()
+    site = Site(lab, "none", mu=f'encoder = "{models}/absent"\n')
     store(site, lab.folder(), [{"report": "Possible effusion."}])
     apart = site.db.apart(text="effusion")
     assert list(apart.reason) == ["suspected"] and not apart.attrs["has_sentence_model"]
-    (folder / "sentences.safetensors").rename(folder / "out")
+    (folder / "sentences.safetensors").rename(models / "sentences.safetensors")
     configuration = site.cluster.folder / "config/mu-1.toml"
-    done = run([PROGRAMS / "sfmedir-mu", "--check", "--config", configuration], check=False)
+    done = run(PROGRAMS / "sfmedir-mu", "--check", "--config", configuration, check=False)
     assert done.returncode != 0 and "fetch --sentences" in done.stderr
 
 
