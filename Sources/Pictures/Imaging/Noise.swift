@@ -2,8 +2,8 @@ extension GrayImage {
   /// The number of blocks along a side, whose means ``isNoise`` compares.
   private static let noiseBlocks = 8
 
-  /// Whether the picture varies from pixel to pixel, but hardly from place to place: the means of 64
-  /// blocks explain less than 3 % of its variance. Black pixels do not count, because scanners
+  /// Whether the picture varies from pixel to pixel, but hardly from place to place: the means of
+  /// 64 blocks explain less than 3 % of its variance. Black pixels do not count, because scanners
   /// clear the area outside their field of view.
   var isNoise: Bool {
     let blocks = Self.noiseBlocks

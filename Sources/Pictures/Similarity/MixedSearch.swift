@@ -50,8 +50,8 @@ extension Search {
     return weights.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.map(\.key)
   }
 
-  /// Ranks the pictures of each encoder, and merges the lists. The distances of two encoders have no
-  /// common scale. So the descriptors, which all pictures have, give each place to one list, and
+  /// Ranks the pictures of each encoder, and merges the lists. The distances of two encoders have
+  /// no common scale. So the descriptors, which all pictures have, give each place to one list, and
   /// its encoder chooses the picture.
   func nearestOfAll(_ limit: Int, _ unit: ResultUnit, _ encoded: Encoded?, isGuarded: Bool)
     -> Result

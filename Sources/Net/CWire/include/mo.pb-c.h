@@ -1916,7 +1916,7 @@ struct  Sfmedir__V1__NodeStatusReply
 
 
 /*
- * An encoder of the setting `encoders`.
+ * An encoder in the table of the setting `encoder`.
  */
 struct  Sfmedir__V1__EncoderStatus
 {

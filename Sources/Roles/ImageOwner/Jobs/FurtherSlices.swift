@@ -64,7 +64,7 @@ struct FurtherSlices: Sendable {
     return try await commit()
   }
 
-  /// Creates the files of these series. A full disk must not stop the commit, so errors are ignored.
+  /// Creates the files of these series. It ignores errors: a full disk must not stop the commit.
   private func save(_ series: Set<SeriesID>) async {
     guard let folder else { return }
     await blocking {
