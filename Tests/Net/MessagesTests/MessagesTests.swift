@@ -132,7 +132,7 @@ import Testing
     #expect(
       unmarked == [
         "Join", "RotateKeys", "RetireKeys", "WithdrawGrant", "CreateToken", "RevokeMember",
-        "TakeEmergencyAccess", "OrderErasure",
+        "TakeEmergencyAccess", "OrderErasure", "ComparePacs",
       ])
     #expect(KeyControlMethods.rotateKeys.idempotency == .unknown)
     #expect(MasterCloudMethods.putObject.idempotency == .idempotent)

@@ -94,7 +94,7 @@ def test_no_guess_is_confirmed(sites, rita):
                StudyDate="19910203", PatientBirthDate="19400506", SeriesDescription="Quendel")
     file, face = sites.upload(
         {"Quendel.dcm": one, "face.dcm": scan(RecognizableVisualFeatures="YES")},
-        "--label", "report=Zebroid stripes", "--label", "note=Quendel")
+        "--label", "report=There are zebroid stripes.", "--label", "note=Quendel")
     guesses = [
         "find=quen", "find=7712", "find=zz99", "text=zebroid", "text=quendel", "label=note",
         "patient=77120034", "uid=ZZ9981", f"uid={one.StudyInstanceUID}",
