@@ -1997,7 +1997,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descriptors[9] =
 {
   {
     "study_uid",
@@ -2071,20 +2071,60 @@ static const ProtobufCFieldDescriptor sfmedir__v1__listed_study__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "time",
+    90,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, time),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    91,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, study_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "referring_physician",
+    92,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedStudy, referring_physician),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__listed_study__field_indices_by_name[] = {
   3,   /* field[3] = accession */
   1,   /* field[1] = date */
   4,   /* field[4] = description */
   2,   /* field[2] = patient */
+  8,   /* field[8] = referring_physician */
   5,   /* field[5] = series */
+  7,   /* field[7] = study_id */
   0,   /* field[0] = study_uid */
+  6,   /* field[6] = time */
 };
-static const ProtobufCIntRange sfmedir__v1__listed_study__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__listed_study__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 55, 3 },
-  { 0, 6 }
+  { 90, 6 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
 {
@@ -2094,14 +2134,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
   "Sfmedir__V1__ListedStudy",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListedStudy),
-  6,
+  9,
   sfmedir__v1__listed_study__field_descriptors,
   sfmedir__v1__listed_study__field_indices_by_name,
-  2,  sfmedir__v1__listed_study__number_ranges,
+  3,  sfmedir__v1__listed_study__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__listed_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__listed_series__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_series__field_descriptors[7] =
 {
   {
     "series_uid",
@@ -2127,15 +2167,81 @@ static const ProtobufCFieldDescriptor sfmedir__v1__listed_series__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "modality",
+    90,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedSeries, modality),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "description",
+    91,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedSeries, description),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "number",
+    92,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedSeries, number),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "body_part",
+    93,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedSeries, body_part),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_numbers",
+    94,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__ListedSeries, n_instance_numbers),
+    offsetof(Sfmedir__V1__ListedSeries, instance_numbers),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__listed_series__field_indices_by_name[] = {
+  5,   /* field[5] = body_part */
+  3,   /* field[3] = description */
+  6,   /* field[6] = instance_numbers */
   1,   /* field[1] = instance_uids */
+  2,   /* field[2] = modality */
+  4,   /* field[4] = number */
   0,   /* field[0] = series_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__listed_series__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__listed_series__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 90, 2 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor =
 {
@@ -2145,10 +2251,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor =
   "Sfmedir__V1__ListedSeries",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListedSeries),
-  2,
+  7,
   sfmedir__v1__listed_series__field_descriptors,
   sfmedir__v1__listed_series__field_indices_by_name,
-  1,  sfmedir__v1__listed_series__number_ranges,
+  2,  sfmedir__v1__listed_series__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__listed_series__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4252,7 +4358,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__due_question__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__due_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__retention_request__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__retention_request__field_descriptors[13] =
 {
   {
     "command",
@@ -4374,23 +4480,63 @@ static const ProtobufCFieldDescriptor sfmedir__v1__retention_request__field_desc
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "export_holds",
+    90,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, export_holds),
+    &sfmedir__v1__hold_export__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "import_hold",
+    91,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, import_hold),
+    &sfmedir__v1__carried_hold__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "import_rule",
+    92,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionRequest, act_case),
+    offsetof(Sfmedir__V1__RetentionRequest, import_rule),
+    &sfmedir__v1__retention_rule__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__retention_request__field_indices_by_name[] = {
   0,   /* field[0] = command */
   9,   /* field[9] = confirmed_day */
   7,   /* field[7] = due */
   8,   /* field[8] = erasure */
+  10,   /* field[10] = export_holds */
   5,   /* field[5] = hold */
+  11,   /* field[11] = import_hold */
+  12,   /* field[12] = import_rule */
   2,   /* field[2] = list_holds */
   1,   /* field[1] = list_rules */
   6,   /* field[6] = release */
   4,   /* field[4] = remove_rule */
   3,   /* field[3] = set_rule */
 };
-static const ProtobufCIntRange sfmedir__v1__retention_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__retention_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 90, 10 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__retention_request__descriptor =
 {
@@ -4400,14 +4546,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__retention_request__descriptor =
   "Sfmedir__V1__RetentionRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RetentionRequest),
-  10,
+  13,
   sfmedir__v1__retention_request__field_descriptors,
   sfmedir__v1__retention_request__field_indices_by_name,
-  1,  sfmedir__v1__retention_request__number_ranges,
+  2,  sfmedir__v1__retention_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__retention_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__retention_reply__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__retention_reply__field_descriptors[8] =
 {
   {
     "rules",
@@ -4493,20 +4639,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__retention_reply__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "covered",
+    90,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RetentionReply, n_covered),
+    offsetof(Sfmedir__V1__RetentionReply, covered),
+    &sfmedir__v1__name_holds__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__retention_reply__field_indices_by_name[] = {
   6,   /* field[6] = clock_today */
   4,   /* field[4] = counts */
+  7,   /* field[7] = covered */
   1,   /* field[1] = holds */
   2,   /* field[2] = outcomes */
   0,   /* field[0] = rules */
   3,   /* field[3] = studies */
   5,   /* field[5] = today */
 };
-static const ProtobufCIntRange sfmedir__v1__retention_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__retention_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 90, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__retention_reply__descriptor =
 {
@@ -4516,10 +4676,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__retention_reply__descriptor =
   "Sfmedir__V1__RetentionReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RetentionReply),
-  7,
+  8,
   sfmedir__v1__retention_reply__field_descriptors,
   sfmedir__v1__retention_reply__field_indices_by_name,
-  1,  sfmedir__v1__retention_reply__number_ranges,
+  2,  sfmedir__v1__retention_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__retention_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -13,6 +13,18 @@ void   sfmedir__v1__legal_hold__init
   static const Sfmedir__V1__LegalHold init_value = SFMEDIR__V1__LEGAL_HOLD__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__hold_export__init
+                     (Sfmedir__V1__HoldExport         *message)
+{
+  static const Sfmedir__V1__HoldExport init_value = SFMEDIR__V1__HOLD_EXPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried_hold__init
+                     (Sfmedir__V1__CarriedHold         *message)
+{
+  static const Sfmedir__V1__CarriedHold init_value = SFMEDIR__V1__CARRIED_HOLD__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__retention_rule__init
                      (Sfmedir__V1__RetentionRule         *message)
 {
@@ -61,7 +73,7 @@ void   sfmedir__v1__growth_reply__init
   static const Sfmedir__V1__GrowthReply init_value = SFMEDIR__V1__GROWTH_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__legal_hold__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__legal_hold__field_descriptors[6] =
 {
   {
     "id",
@@ -123,18 +135,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__legal_hold__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "patient_ids",
+    90,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__LegalHold, n_patient_ids),
+    offsetof(Sfmedir__V1__LegalHold, patient_ids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__legal_hold__field_indices_by_name[] = {
   0,   /* field[0] = id */
+  5,   /* field[5] = patient_ids */
   4,   /* field[4] = placed_at_milliseconds */
   3,   /* field[3] = placed_by */
   1,   /* field[1] = reason */
   2,   /* field[2] = subject */
 };
-static const ProtobufCIntRange sfmedir__v1__legal_hold__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__legal_hold__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 90, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__legal_hold__descriptor =
 {
@@ -144,11 +170,113 @@ const ProtobufCMessageDescriptor sfmedir__v1__legal_hold__descriptor =
   "Sfmedir__V1__LegalHold",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LegalHold),
-  5,
+  6,
   sfmedir__v1__legal_hold__field_descriptors,
   sfmedir__v1__legal_hold__field_indices_by_name,
-  1,  sfmedir__v1__legal_hold__number_ranges,
+  2,  sfmedir__v1__legal_hold__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__legal_hold__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__hold_export__field_descriptors[1] =
+{
+  {
+    "study_ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__HoldExport, n_study_ids),
+    offsetof(Sfmedir__V1__HoldExport, study_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__hold_export__field_indices_by_name[] = {
+  0,   /* field[0] = study_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__hold_export__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__hold_export__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.HoldExport",
+  "HoldExport",
+  "Sfmedir__V1__HoldExport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__HoldExport),
+  1,
+  sfmedir__v1__hold_export__field_descriptors,
+  sfmedir__v1__hold_export__field_indices_by_name,
+  1,  sfmedir__v1__hold_export__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__hold_export__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__carried_hold__field_descriptors[3] =
+{
+  {
+    "hold",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedHold, hold),
+    &sfmedir__v1__legal_hold__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_files",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__CarriedHold, n_patient_files),
+    offsetof(Sfmedir__V1__CarriedHold, patient_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_files",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__CarriedHold, n_study_files),
+    offsetof(Sfmedir__V1__CarriedHold, study_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried_hold__field_indices_by_name[] = {
+  0,   /* field[0] = hold */
+  1,   /* field[1] = patient_files */
+  2,   /* field[2] = study_files */
+};
+static const ProtobufCIntRange sfmedir__v1__carried_hold__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried_hold__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CarriedHold",
+  "CarriedHold",
+  "Sfmedir__V1__CarriedHold",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CarriedHold),
+  3,
+  sfmedir__v1__carried_hold__field_descriptors,
+  sfmedir__v1__carried_hold__field_indices_by_name,
+  1,  sfmedir__v1__carried_hold__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried_hold__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__retention_rule__field_descriptors[6] =

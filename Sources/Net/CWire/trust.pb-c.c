@@ -139,6 +139,12 @@ void   sfmedir__v1__erasure_order__init
   static const Sfmedir__V1__ErasureOrder init_value = SFMEDIR__V1__ERASURE_ORDER__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__list_part__init
+                     (Sfmedir__V1__ListPart         *message)
+{
+  static const Sfmedir__V1__ListPart init_value = SFMEDIR__V1__LIST_PART__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__slave_deletion__init
                      (Sfmedir__V1__SlaveDeletion         *message)
 {
@@ -1878,7 +1884,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erased_patient__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__erased_patient__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[13] =
 {
   {
     "number",
@@ -2024,6 +2030,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "part",
+    90,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOrder, part),
+    &sfmedir__v1__list_part__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
   10,   /* field[10] = admitted_studies */
@@ -2031,6 +2049,7 @@ static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
   9,   /* field[9] = lifts */
   0,   /* field[0] = number */
   5,   /* field[5] = ordered_at_milliseconds */
+  12,   /* field[12] = part */
   8,   /* field[8] = patients */
   7,   /* field[7] = signature */
   6,   /* field[6] = signers */
@@ -2039,11 +2058,12 @@ static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
   4,   /* field[4] = unknown_shadows */
   3,   /* field[3] = whole_site */
 };
-static const ProtobufCIntRange sfmedir__v1__erasure_order__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__erasure_order__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 60, 11 },
-  { 0, 12 }
+  { 90, 12 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
 {
@@ -2053,11 +2073,114 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
   "Sfmedir__V1__ErasureOrder",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOrder),
-  12,
+  13,
   sfmedir__v1__erasure_order__field_descriptors,
   sfmedir__v1__erasure_order__field_indices_by_name,
-  2,  sfmedir__v1__erasure_order__number_ranges,
+  3,  sfmedir__v1__erasure_order__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__erasure_order__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_part__field_descriptors[6] =
+{
+  {
+    "kept_until",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListPart, kept_until),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "stored_until",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListPart, stored_until),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "list_digest",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListPart, list_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListPart, studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "orders",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListPart, orders),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "last_number",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListPart, last_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_part__field_indices_by_name[] = {
+  0,   /* field[0] = kept_until */
+  5,   /* field[5] = last_number */
+  2,   /* field[2] = list_digest */
+  4,   /* field[4] = orders */
+  1,   /* field[1] = stored_until */
+  3,   /* field[3] = studies */
+};
+static const ProtobufCIntRange sfmedir__v1__list_part__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_part__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListPart",
+  "ListPart",
+  "Sfmedir__V1__ListPart",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListPart),
+  6,
+  sfmedir__v1__list_part__field_descriptors,
+  sfmedir__v1__list_part__field_indices_by_name,
+  1,  sfmedir__v1__list_part__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_part__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__slave_deletion__field_descriptors[2] =
@@ -2111,7 +2234,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_deletion__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[16] =
 {
   {
     "number",
@@ -2293,6 +2416,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "spared_studies",
+    90,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, spared_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   4,   /* field[4] = awaited_objects */
@@ -2306,16 +2441,18 @@ static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   11,   /* field[11] = lock_days */
   9,   /* field[9] = moved_studies */
   0,   /* field[0] = number */
+  15,   /* field[15] = spared_studies */
   6,   /* field[6] = stage */
   7,   /* field[7] = undo_days */
   2,   /* field[2] = unknown_ids */
   5,   /* field[5] = unknown_shadows */
 };
-static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 16, 11 },
-  { 0, 15 }
+  { 90, 15 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
 {
@@ -2325,10 +2462,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
   "Sfmedir__V1__ErasureOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOutcome),
-  15,
+  16,
   sfmedir__v1__erasure_outcome__field_descriptors,
   sfmedir__v1__erasure_outcome__field_indices_by_name,
-  2,  sfmedir__v1__erasure_outcome__number_ranges,
+  3,  sfmedir__v1__erasure_outcome__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__erasure_outcome__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2396,7 +2533,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__receipt__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__receipt__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[9] =
 {
   {
     "order",
@@ -2494,21 +2631,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[8]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "list_outcome",
+    90,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Erasure, list_outcome),
+    &sfmedir__v1__erasure_outcome__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure__field_indices_by_name[] = {
   5,   /* field[5] = awaited */
   1,   /* field[1] = decision */
   7,   /* field[7] = due_at_milliseconds */
+  8,   /* field[8] = list_outcome */
   0,   /* field[0] = order */
   2,   /* field[2] = outcome */
   3,   /* field[3] = purge_round */
   4,   /* field[4] = receipt */
   6,   /* field[6] = stage */
 };
-static const ProtobufCIntRange sfmedir__v1__erasure__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__erasure__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 90, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure__descriptor =
 {
@@ -2518,14 +2669,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure__descriptor =
   "Sfmedir__V1__Erasure",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Erasure),
-  8,
+  9,
   sfmedir__v1__erasure__field_descriptors,
   sfmedir__v1__erasure__field_indices_by_name,
-  1,  sfmedir__v1__erasure__number_ranges,
+  2,  sfmedir__v1__erasure__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__erasure__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_erasures_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_erasures_request__field_descriptors[2] =
 {
   {
     "number",
@@ -2539,14 +2690,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_erasures_request__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "as_parts",
+    90,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListErasuresRequest, as_parts),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_erasures_request__field_indices_by_name[] = {
+  1,   /* field[1] = as_parts */
   0,   /* field[0] = number */
 };
-static const ProtobufCIntRange sfmedir__v1__list_erasures_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_erasures_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 90, 1 },
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_erasures_request__descriptor =
 {
@@ -2556,10 +2721,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_erasures_request__descriptor 
   "Sfmedir__V1__ListErasuresRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListErasuresRequest),
-  1,
+  2,
   sfmedir__v1__list_erasures_request__field_descriptors,
   sfmedir__v1__list_erasures_request__field_indices_by_name,
-  1,  sfmedir__v1__list_erasures_request__number_ranges,
+  2,  sfmedir__v1__list_erasures_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_erasures_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -617,10 +617,19 @@ struct  Sfmedir__V1__ListedStudy
    */
   size_t n_series;
   Sfmedir__V1__ListedSeries **series;
+  /*
+   * The Study Time.
+   */
+  char *time;
+  /*
+   * The DICOM Study ID.
+   */
+  char *study_id;
+  char *referring_physician;
 };
 #define SFMEDIR__V1__LISTED_STUDY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_study__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -635,10 +644,25 @@ struct  Sfmedir__V1__ListedSeries
   char *series_uid;
   size_t n_instance_uids;
   char **instance_uids;
+  char *modality;
+  /*
+   * The Series Description.
+   */
+  char *description;
+  /*
+   * The Series Number.
+   */
+  char *number;
+  char *body_part;
+  /*
+   * The Instance Number of each instance, or 0 if the PACS lists none. It may be empty.
+   */
+  size_t n_instance_numbers;
+  uint32_t *instance_numbers;
 };
 #define SFMEDIR__V1__LISTED_SERIES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_series__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -1378,8 +1402,7 @@ struct  Sfmedir__V1__HoldRequest
 
 
 /*
- * A request to apply the rules of retention. By default the answer has the 1000 studies that have
- * been due for longest.
+ * A request to apply the rules of retention. By default the answer has all studies that are due.
  */
 struct  Sfmedir__V1__DueQuestion
 {
@@ -1409,7 +1432,10 @@ typedef enum {
   SFMEDIR__V1__RETENTION_REQUEST__ACT_RELEASE = 7,
   SFMEDIR__V1__RETENTION_REQUEST__ACT_DUE = 8,
   SFMEDIR__V1__RETENTION_REQUEST__ACT_ERASURE = 9,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_CONFIRMED_DAY = 10
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_CONFIRMED_DAY = 10,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_EXPORT_HOLDS = 90,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_IMPORT_HOLD = 91,
+  SFMEDIR__V1__RETENTION_REQUEST__ACT_IMPORT_RULE = 92
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__RETENTION_REQUEST__ACT__CASE)
 } Sfmedir__V1__RetentionRequest__ActCase;
 
@@ -1425,11 +1451,14 @@ struct  Sfmedir__V1__RetentionRequest
   ProtobufCBinaryData command;
   Sfmedir__V1__RetentionRequest__ActCase act_case;
   union {
+    Sfmedir__V1__CarriedHold *import_hold;
     Sfmedir__V1__DueQuestion *due;
     Sfmedir__V1__Empty *list_holds;
     Sfmedir__V1__Empty *list_rules;
     Sfmedir__V1__ErasureOrder *erasure;
+    Sfmedir__V1__HoldExport *export_holds;
     Sfmedir__V1__HoldRequest *hold;
+    Sfmedir__V1__RetentionRule *import_rule;
     Sfmedir__V1__RetentionRule *set_rule;
     char *release;
     char *remove_rule;
@@ -1474,10 +1503,15 @@ struct  Sfmedir__V1__RetentionReply
    * The clocks' date, if it is more than two days later; else empty.
    */
   char *clock_today;
+  /*
+   * For `export_holds`: the holds over each study that has some.
+   */
+  size_t n_covered;
+  Sfmedir__V1__NameHolds **covered;
 };
 #define SFMEDIR__V1__RETENTION_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__retention_reply__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*

@@ -11,6 +11,8 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 typedef struct Sfmedir__V1__LegalHold Sfmedir__V1__LegalHold;
+typedef struct Sfmedir__V1__HoldExport Sfmedir__V1__HoldExport;
+typedef struct Sfmedir__V1__CarriedHold Sfmedir__V1__CarriedHold;
 typedef struct Sfmedir__V1__RetentionRule Sfmedir__V1__RetentionRule;
 typedef struct Sfmedir__V1__DateAnchor Sfmedir__V1__DateAnchor;
 typedef struct Sfmedir__V1__LeaderClock Sfmedir__V1__LeaderClock;
@@ -67,10 +69,58 @@ struct  Sfmedir__V1__LegalHold
   ProtobufCBinaryData subject;
   char *placed_by;
   uint64_t placed_at_milliseconds;
+  /*
+   * The Patient IDs whose later studies the hold covers. Only an export gets them.
+   */
+  size_t n_patient_ids;
+  char **patient_ids;
 };
 #define SFMEDIR__V1__LEGAL_HOLD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__legal_hold__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string, 0, 0,NULL }
+
+
+/*
+ * An export's question for all holds, or for those over some studies.
+ */
+struct  Sfmedir__V1__HoldExport
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000.
+   */
+  size_t n_study_ids;
+  ProtobufCBinaryData *study_ids;
+};
+#define SFMEDIR__V1__HOLD_EXPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__hold_export__descriptor) \
+    , 0,NULL }
+
+
+/*
+ * A hold on its way to another cluster, or a part of it. Files are named by their SHA-256.
+ */
+struct  Sfmedir__V1__CarriedHold
+{
+  ProtobufCMessage base;
+  /*
+   * It has no subject.
+   */
+  Sfmedir__V1__LegalHold *hold;
+  /*
+   * A file of each patient whom the hold covers.
+   */
+  size_t n_patient_files;
+  ProtobufCBinaryData *patient_files;
+  /*
+   * A file of each study that the hold covers.
+   */
+  size_t n_study_files;
+  ProtobufCBinaryData *study_files;
+};
+#define SFMEDIR__V1__CARRIED_HOLD__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried_hold__descriptor) \
+    , NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -270,6 +320,12 @@ struct  Sfmedir__V1__GrowthReply
 /* Sfmedir__V1__LegalHold methods */
 void   sfmedir__v1__legal_hold__init
                      (Sfmedir__V1__LegalHold         *message);
+/* Sfmedir__V1__HoldExport methods */
+void   sfmedir__v1__hold_export__init
+                     (Sfmedir__V1__HoldExport         *message);
+/* Sfmedir__V1__CarriedHold methods */
+void   sfmedir__v1__carried_hold__init
+                     (Sfmedir__V1__CarriedHold         *message);
 /* Sfmedir__V1__RetentionRule methods */
 void   sfmedir__v1__retention_rule__init
                      (Sfmedir__V1__RetentionRule         *message);
@@ -298,6 +354,8 @@ void   sfmedir__v1__growth_reply__init
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__retention_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__legal_hold__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__hold_export__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried_hold__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__retention_rule__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__date_anchor__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__leader_clock__descriptor;

@@ -35,6 +35,7 @@ typedef struct Sfmedir__V1__PendingErasure Sfmedir__V1__PendingErasure;
 typedef struct Sfmedir__V1__ParticipantKey Sfmedir__V1__ParticipantKey;
 typedef struct Sfmedir__V1__ErasedPatient Sfmedir__V1__ErasedPatient;
 typedef struct Sfmedir__V1__ErasureOrder Sfmedir__V1__ErasureOrder;
+typedef struct Sfmedir__V1__ListPart Sfmedir__V1__ListPart;
 typedef struct Sfmedir__V1__SlaveDeletion Sfmedir__V1__SlaveDeletion;
 typedef struct Sfmedir__V1__ErasureOutcome Sfmedir__V1__ErasureOutcome;
 typedef struct Sfmedir__V1__Receipt Sfmedir__V1__Receipt;
@@ -713,10 +714,48 @@ struct  Sfmedir__V1__ErasureOrder
    * Masters erase nothing if the studies have another one. Only from level 2 on.
    */
   ProtobufCBinaryData due_digest;
+  /*
+   * Present if the list of due studies is so long that it takes several orders.
+   */
+  Sfmedir__V1__ListPart *part;
 };
 #define SFMEDIR__V1__ERASURE_ORDER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_order__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, 0, 0,NULL, {0,NULL} }
+    , 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, 0, 0,NULL, {0,NULL}, NULL }
+
+
+/*
+ * The place of an order in a long list of due studies, which has one decision and one receipt.
+ */
+struct  Sfmedir__V1__ListPart
+{
+  ProtobufCMessage base;
+  /*
+   * The latest end of a period in the list, and when its latest object was stored. They let
+   * another officer find the same list. Both are in the form of RFC 3339.
+   */
+  char *kept_until;
+  char *stored_until;
+  /*
+   * The key control entity sets the other fields.
+   */
+  /*
+   * The digest of the `due_digest` of all orders.
+   */
+  ProtobufCBinaryData list_digest;
+  /*
+   * The number of studies in all orders.
+   */
+  uint64_t studies;
+  uint32_t orders;
+  /*
+   * The number of the last order, which stands for the list.
+   */
+  uint64_t last_number;
+};
+#define SFMEDIR__V1__LIST_PART__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_part__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, 0 }
 
 
 /*
@@ -809,10 +848,14 @@ struct  Sfmedir__V1__ErasureOutcome
    */
   size_t n_learners;
   char **learners;
+  /*
+   * For a long list of due studies: the number of those whose orders have no effect.
+   */
+  uint64_t spared_studies;
 };
 #define SFMEDIR__V1__ERASURE_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_outcome__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0, 0, 0, 0, 0,NULL }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0, 0, 0, 0, 0,NULL, 0 }
 
 
 /*
@@ -866,10 +909,14 @@ struct  Sfmedir__V1__Erasure
    * When the slaves are expected to have destroyed the last byte; 0 until the first receipt.
    */
   uint64_t due_at_milliseconds;
+  /*
+   * In the last erasure of a long list: what all its orders had done at the time of the receipt.
+   */
+  Sfmedir__V1__ErasureOutcome *list_outcome;
 };
 #define SFMEDIR__V1__ERASURE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure__descriptor) \
-    , NULL, NULL, NULL, 0, NULL, 0,NULL, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0 }
+    , NULL, NULL, NULL, 0, NULL, 0,NULL, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, NULL }
 
 
 /*
@@ -882,10 +929,14 @@ struct  Sfmedir__V1__ListErasuresRequest
    * The number of the erasure's order. 0: all erasures.
    */
   uint64_t number;
+  /*
+   * Whether a long list of due studies comes as its orders. Otherwise it is one erasure without ids.
+   */
+  protobuf_c_boolean as_parts;
 };
 #define SFMEDIR__V1__LIST_ERASURES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_erasures_request__descriptor) \
-    , 0 }
+    , 0, 0 }
 
 
 /*
@@ -1213,6 +1264,9 @@ void   sfmedir__v1__erased_patient__init
 /* Sfmedir__V1__ErasureOrder methods */
 void   sfmedir__v1__erasure_order__init
                      (Sfmedir__V1__ErasureOrder         *message);
+/* Sfmedir__V1__ListPart methods */
+void   sfmedir__v1__list_part__init
+                     (Sfmedir__V1__ListPart         *message);
 /* Sfmedir__V1__SlaveDeletion methods */
 void   sfmedir__v1__slave_deletion__init
                      (Sfmedir__V1__SlaveDeletion         *message);
@@ -1271,6 +1325,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__pending_erasure__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__participant_key__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erased_patient__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_part__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__receipt__descriptor;

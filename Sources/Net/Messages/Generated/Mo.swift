@@ -516,11 +516,15 @@ public struct ListedStudy: WireMessage, Equatable {
   public var accession: String = ""
   public var description: String = ""
   public var series: [ListedSeries] = []
+  public var time: String = ""
+  public var studyID: String = ""
+  public var referringPhysician: String = ""
 
   public init() {}
   public init(
     studyUid: String = "", date: String = "", patient: PatientAlias? = nil, accession: String = "",
-    description: String = "", series: [ListedSeries] = []
+    description: String = "", series: [ListedSeries] = [], time: String = "", studyID: String = "",
+    referringPhysician: String = ""
   ) {
     self.studyUid = studyUid
     self.date = date
@@ -528,6 +532,9 @@ public struct ListedStudy: WireMessage, Equatable {
     self.accession = accession
     self.description = description
     self.series = series
+    self.time = time
+    self.studyID = studyID
+    self.referringPhysician = referringPhysician
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedStudy>) { sfmedir__v1__listed_study__init(c) }
@@ -538,25 +545,45 @@ public struct ListedStudy: WireMessage, Equatable {
     try a.copy(&accession, &c.accession)
     try a.copy(&description, &c.description)
     try a.copy(&series, &c.series, &c.n_series)
+    try a.copy(&time, &c.time)
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&referringPhysician, &c.referring_physician)
   }
 }
 
 public struct ListedSeries: WireMessage, Equatable {
   public var seriesUid: String = ""
   public var instanceUids: [String] = []
+  public var modality: String = ""
+  public var description: String = ""
+  public var number: String = ""
+  public var bodyPart: String = ""
+  public var instanceNumbers: [UInt32] = []
 
   public init() {}
   public init(
-    seriesUid: String = "", instanceUids: [String] = []
+    seriesUid: String = "", instanceUids: [String] = [], modality: String = "",
+    description: String = "", number: String = "", bodyPart: String = "",
+    instanceNumbers: [UInt32] = []
   ) {
     self.seriesUid = seriesUid
     self.instanceUids = instanceUids
+    self.modality = modality
+    self.description = description
+    self.number = number
+    self.bodyPart = bodyPart
+    self.instanceNumbers = instanceNumbers
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedSeries>) { sfmedir__v1__listed_series__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListedSeries, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&seriesUid, &c.series_uid)
     try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
+    try a.copy(&modality, &c.modality)
+    try a.copy(&description, &c.description)
+    try a.copy(&number, &c.number)
+    try a.copy(&bodyPart, &c.body_part)
+    try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
   }
 }
 
@@ -1313,6 +1340,9 @@ public struct RetentionRequest: WireMessage, Equatable {
     case due(DueQuestion)
     case erasure(ErasureOrder)
     case confirmedDay(UInt32)
+    case exportHolds(HoldExport)
+    case importHold(CarriedHold)
+    case importRule(RetentionRule)
   }
 
   public var command: [UInt8] = []
@@ -1358,6 +1388,15 @@ public struct RetentionRequest: WireMessage, Equatable {
       case .confirmedDay(let v):
         c.act_case.rawValue = 10
         c.confirmed_day = v.wire(in: a)
+      case .exportHolds(let v):
+        c.act_case.rawValue = 90
+        c.export_holds = v.wire(in: a)
+      case .importHold(let v):
+        c.act_case.rawValue = 91
+        c.import_hold = v.wire(in: a)
+      case .importRule(let v):
+        c.act_case.rawValue = 92
+        c.import_rule = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -1371,6 +1410,9 @@ public struct RetentionRequest: WireMessage, Equatable {
       case 8: act = .due(try .init(wire: c.due, in: a))
       case 9: act = .erasure(try .init(wire: c.erasure, in: a))
       case 10: act = .confirmedDay(.init(wire: c.confirmed_day, in: a))
+      case 90: act = .exportHolds(try .init(wire: c.export_holds, in: a))
+      case 91: act = .importHold(try .init(wire: c.import_hold, in: a))
+      case 92: act = .importRule(try .init(wire: c.import_rule, in: a))
       default: break
       }
     }
@@ -1385,12 +1427,13 @@ public struct RetentionReply: WireMessage, Equatable {
   public var counts: [RetentionCount] = []
   public var today: String = ""
   public var clockToday: String = ""
+  public var covered: [NameHolds] = []
 
   public init() {}
   public init(
     rules: [RetentionRule] = [], holds: [LegalHold] = [], outcomes: [TargetOutcome] = [],
     studies: [StudyRetention] = [], counts: [RetentionCount] = [], today: String = "",
-    clockToday: String = ""
+    clockToday: String = "", covered: [NameHolds] = []
   ) {
     self.rules = rules
     self.holds = holds
@@ -1399,6 +1442,7 @@ public struct RetentionReply: WireMessage, Equatable {
     self.counts = counts
     self.today = today
     self.clockToday = clockToday
+    self.covered = covered
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RetentionReply>) { sfmedir__v1__retention_reply__init(c) }
@@ -1410,6 +1454,7 @@ public struct RetentionReply: WireMessage, Equatable {
     try a.copy(&counts, &c.counts, &c.n_counts)
     try a.copy(&today, &c.today)
     try a.copy(&clockToday, &c.clock_today)
+    try a.copy(&covered, &c.covered, &c.n_covered)
   }
 }
 

@@ -8,17 +8,19 @@ public struct LegalHold: WireMessage, Equatable {
   public var subject: [UInt8] = []
   public var placedBy: String = ""
   public var placedAtMilliseconds: UInt64 = 0
+  public var patientIDs: [String] = []
 
   public init() {}
   public init(
     id: [UInt8] = [], reason: String = "", subject: [UInt8] = [], placedBy: String = "",
-    placedAtMilliseconds: UInt64 = 0
+    placedAtMilliseconds: UInt64 = 0, patientIDs: [String] = []
   ) {
     self.id = id
     self.reason = reason
     self.subject = subject
     self.placedBy = placedBy
     self.placedAtMilliseconds = placedAtMilliseconds
+    self.patientIDs = patientIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LegalHold>) { sfmedir__v1__legal_hold__init(c) }
@@ -28,6 +30,45 @@ public struct LegalHold: WireMessage, Equatable {
     try a.copy(&subject, &c.subject)
     try a.copy(&placedBy, &c.placed_by)
     try a.copy(&placedAtMilliseconds, &c.placed_at_milliseconds)
+    try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
+  }
+}
+
+public struct HoldExport: WireMessage, Equatable {
+  public var studyIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    studyIDs: [[UInt8]] = []
+  ) {
+    self.studyIDs = studyIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HoldExport>) { sfmedir__v1__hold_export__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HoldExport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studyIDs, &c.study_ids, &c.n_study_ids)
+  }
+}
+
+public struct CarriedHold: WireMessage, Equatable {
+  public var hold: LegalHold?
+  public var patientFiles: [[UInt8]] = []
+  public var studyFiles: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    hold: LegalHold? = nil, patientFiles: [[UInt8]] = [], studyFiles: [[UInt8]] = []
+  ) {
+    self.hold = hold
+    self.patientFiles = patientFiles
+    self.studyFiles = studyFiles
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CarriedHold>) { sfmedir__v1__carried_hold__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CarriedHold, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&hold, &c.hold)
+    try a.copy(&patientFiles, &c.patient_files, &c.n_patient_files)
+    try a.copy(&studyFiles, &c.study_files, &c.n_study_files)
   }
 }
 

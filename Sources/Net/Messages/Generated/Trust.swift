@@ -566,13 +566,14 @@ public struct ErasureOrder: WireMessage, Equatable {
   public var lifts: UInt64 = 0
   public var admittedStudies: [[UInt8]] = []
   public var dueDigest: [UInt8] = []
+  public var part: ListPart?
 
   public init() {}
   public init(
     number: UInt64 = 0, site: String = "", subjectIDs: [[UInt8]] = [], wholeSite: Bool = false,
     unknownShadows: Bool = false, orderedAtMilliseconds: UInt64 = 0, signers: String = "",
     signature: [UInt8] = [], patients: [ErasedPatient] = [], lifts: UInt64 = 0,
-    admittedStudies: [[UInt8]] = [], dueDigest: [UInt8] = []
+    admittedStudies: [[UInt8]] = [], dueDigest: [UInt8] = [], part: ListPart? = nil
   ) {
     self.number = number
     self.site = site
@@ -586,6 +587,7 @@ public struct ErasureOrder: WireMessage, Equatable {
     self.lifts = lifts
     self.admittedStudies = admittedStudies
     self.dueDigest = dueDigest
+    self.part = part
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOrder>) { sfmedir__v1__erasure_order__init(c) }
@@ -602,6 +604,39 @@ public struct ErasureOrder: WireMessage, Equatable {
     try a.copy(&lifts, &c.lifts)
     try a.copy(&admittedStudies, &c.admitted_studies, &c.n_admitted_studies)
     try a.copy(&dueDigest, &c.due_digest)
+    try a.copy(&part, &c.part)
+  }
+}
+
+public struct ListPart: WireMessage, Equatable {
+  public var keptUntil: String = ""
+  public var storedUntil: String = ""
+  public var listDigest: [UInt8] = []
+  public var studies: UInt64 = 0
+  public var orders: UInt32 = 0
+  public var lastNumber: UInt64 = 0
+
+  public init() {}
+  public init(
+    keptUntil: String = "", storedUntil: String = "", listDigest: [UInt8] = [], studies: UInt64 = 0,
+    orders: UInt32 = 0, lastNumber: UInt64 = 0
+  ) {
+    self.keptUntil = keptUntil
+    self.storedUntil = storedUntil
+    self.listDigest = listDigest
+    self.studies = studies
+    self.orders = orders
+    self.lastNumber = lastNumber
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListPart>) { sfmedir__v1__list_part__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListPart, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&keptUntil, &c.kept_until)
+    try a.copy(&storedUntil, &c.stored_until)
+    try a.copy(&listDigest, &c.list_digest)
+    try a.copy(&studies, &c.studies)
+    try a.copy(&orders, &c.orders)
+    try a.copy(&lastNumber, &c.last_number)
   }
 }
 
@@ -652,6 +687,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
   public var isRefused: Bool = false
   public var keepsTombstones: Bool = false
   public var learners: [String] = []
+  public var sparedStudies: UInt64 = 0
 
   public init() {}
   public init(
@@ -660,7 +696,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
     stage: ErasureStage = ErasureStage(rawValue: 0), undoDays: UInt32 = 0,
     deletions: [SlaveDeletion] = [], movedStudies: [[UInt8]] = [], generation: UInt32 = 0,
     lockDays: UInt32 = 0, isRefused: Bool = false, keepsTombstones: Bool = false,
-    learners: [String] = []
+    learners: [String] = [], sparedStudies: UInt64 = 0
   ) {
     self.number = number
     self.erasedFiles = erasedFiles
@@ -677,6 +713,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
     self.isRefused = isRefused
     self.keepsTombstones = keepsTombstones
     self.learners = learners
+    self.sparedStudies = sparedStudies
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOutcome>) { sfmedir__v1__erasure_outcome__init(c) }
@@ -696,6 +733,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
     try a.copy(&isRefused, &c.is_refused)
     try a.copy(&keepsTombstones, &c.keeps_tombstones)
     try a.copy(&learners, &c.learners, &c.n_learners)
+    try a.copy(&sparedStudies, &c.spared_studies)
   }
 }
 
@@ -730,12 +768,14 @@ public struct Erasure: WireMessage, Equatable {
   public var awaited: [String] = []
   public var stage: ErasureStage = ErasureStage(rawValue: 0)
   public var dueAtMilliseconds: UInt64 = 0
+  public var listOutcome: ErasureOutcome?
 
   public init() {}
   public init(
     order: ErasureOrder? = nil, decision: Decision? = nil, outcome: ErasureOutcome? = nil,
     purgeRound: UInt64 = 0, receipt: Receipt? = nil, awaited: [String] = [],
-    stage: ErasureStage = ErasureStage(rawValue: 0), dueAtMilliseconds: UInt64 = 0
+    stage: ErasureStage = ErasureStage(rawValue: 0), dueAtMilliseconds: UInt64 = 0,
+    listOutcome: ErasureOutcome? = nil
   ) {
     self.order = order
     self.decision = decision
@@ -745,6 +785,7 @@ public struct Erasure: WireMessage, Equatable {
     self.awaited = awaited
     self.stage = stage
     self.dueAtMilliseconds = dueAtMilliseconds
+    self.listOutcome = listOutcome
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Erasure>) { sfmedir__v1__erasure__init(c) }
@@ -757,22 +798,26 @@ public struct Erasure: WireMessage, Equatable {
     try a.copy(&awaited, &c.awaited, &c.n_awaited)
     try a.copy(&stage, &c.stage)
     try a.copy(&dueAtMilliseconds, &c.due_at_milliseconds)
+    try a.copy(&listOutcome, &c.list_outcome)
   }
 }
 
 public struct ListErasuresRequest: WireMessage, Equatable {
   public var number: UInt64 = 0
+  public var asParts: Bool = false
 
   public init() {}
   public init(
-    number: UInt64 = 0
+    number: UInt64 = 0, asParts: Bool = false
   ) {
     self.number = number
+    self.asParts = asParts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListErasuresRequest>) { sfmedir__v1__list_erasures_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListErasuresRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&number, &c.number)
+    try a.copy(&asParts, &c.as_parts)
   }
 }
 
@@ -1025,7 +1070,7 @@ public enum TrustMethods {
   public static let takeEmergencyAccess = Method<EmergencyRequest, EmergencyReply>(
     "sfmedir.v1.Trust/TakeEmergencyAccess", clientStreams: false, serverStreams: false, idempotency: .unknown)
   public static let orderErasure = Method<ErasureOrder, ErasureOrder>(
-    "sfmedir.v1.Trust/OrderErasure", clientStreams: false, serverStreams: false, idempotency: .unknown)
+    "sfmedir.v1.Trust/OrderErasure", clientStreams: true, serverStreams: false, idempotency: .unknown)
   public static let listErasures = Method<ListErasuresRequest, Erasure>(
     "sfmedir.v1.Trust/ListErasures", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
 }
