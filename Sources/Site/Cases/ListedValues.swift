@@ -1,3 +1,4 @@
+import Base
 import Dicom
 import Messages
 
@@ -18,15 +19,36 @@ package struct ListedValues: OptionSet, Hashable, Sendable, CustomStringConverti
   package static let date = ListedValues(rawValue: 64)
   package static let accession = ListedValues(rawValue: 128)
   package static let studyDescription = ListedValues(rawValue: 256)
+  package static let time = ListedValues(rawValue: 1 << 9)
+  package static let studyID = ListedValues(rawValue: 1 << 10)
+  package static let referringPhysician = ListedValues(rawValue: 1 << 11)
+  package static let modality = ListedValues(rawValue: 1 << 12)
+  package static let seriesDescription = ListedValues(rawValue: 1 << 13)
+  package static let seriesNumber = ListedValues(rawValue: 1 << 14)
+  package static let bodyPart = ListedValues(rawValue: 1 << 15)
+  package static let instanceNumber = ListedValues(rawValue: 1 << 16)
+
+  /// The values that a list of studies does not show.
+  package static let belowStudy: ListedValues = [
+    .modality, .seriesDescription, .seriesNumber, .bodyPart, .instanceNumber,
+  ]
+  /// All values that are compared.
+  package static let all = ListedValues(rawValue: 1 << 17 - 1)
 
   /// Compares a file with its listed study. An empty listed value differs from nothing,
   /// because a PACS need not return it. The caller adds ``patient``.
   ///
-  /// - Parameter series: the UID of the listed series, or empty if it is unknown.
-  package init(of file: DicomAttributes, listed: ListedStudy, series: String = "") {
+  /// - Parameters:
+  ///   - series: the listed series, or an empty one if it is unknown.
+  ///   - place: the place of the file's instance in `series`.
+  package init(
+    of file: DicomAttributes, listed: ListedStudy, series: ListedSeries = ListedSeries(),
+    at place: Int = 0
+  ) {
     let patient = listed.patient ?? PatientAlias()
     self = []
-    if file.studyUid != listed.studyUid || !series.isEmpty && file.seriesUid != series {
+    let isElsewhere = !series.seriesUid.isEmpty && file.seriesUid != series.seriesUid
+    if file.studyUid != listed.studyUid || isElsewhere {
       insert(.place)
     }
     let id = Patient.id(from: patient.id)
@@ -40,8 +62,21 @@ package struct ListedValues: OptionSet, Hashable, Sendable, CustomStringConverti
       (.sex, patient.sex, file.sex), (.date, listed.date, file.studyDate),
       (.accession, listed.accession, file.accession),
       (.studyDescription, listed.description, file.studyDescription),
+      (.studyID, listed.studyID, file.studyID),
+      (.referringPhysician, listed.referringPhysician, file.referringPhysician),
+      (.modality, series.modality, file.modality), (.bodyPart, series.bodyPart, file.bodyPart),
+      (.seriesDescription, series.description, file.seriesDescription),
     ]
     for (value, text, stored) in texts where Self.differs(text, from: stored) { insert(value) }
+    if Self.differs(time: listed.time, from: file.studyTime) { insert(.time) }
+    if let number = Int(series.number), number != Int(file.seriesNumber.withoutOuterBlanks) {
+      insert(.seriesNumber)
+    }
+    if let number = series.instanceNumbers.dropFirst(place).first, number != 0,
+      number != file.instanceNumber
+    {
+      insert(.instanceNumber)
+    }
   }
 
   /// Whether the PACS shows the file under another patient, study or series than the archive does.
@@ -52,6 +87,10 @@ package struct ListedValues: OptionSet, Hashable, Sendable, CustomStringConverti
       (.place, "study or series"), (.patientID, "Patient ID"), (.name, "name"),
       (.birthDate, "birth date"), (.sex, "sex"), (.date, "study date"),
       (.accession, "accession number"), (.studyDescription, "study description"),
+      (.time, "study time"), (.studyID, "Study ID"), (.referringPhysician, "referring physician"),
+      (.modality, "modality"), (.seriesDescription, "series description"),
+      (.seriesNumber, "series number"), (.bodyPart, "body part"),
+      (.instanceNumber, "instance number"),
     ]
     return names.filter { contains($0.0) }.map(\.1).joined(separator: ", ")
   }
@@ -68,6 +107,13 @@ package struct ListedValues: OptionSet, Hashable, Sendable, CustomStringConverti
       if letter == rest.first { rest.removeFirst() } else if letter.isASCII { return true }
     }
     return !rest.isEmpty
+  }
+
+  /// Compares the hours, minutes and seconds that both times state.
+  private static func differs(time listed: String, from stored: String) -> Bool {
+    if listed == stored { return false }
+    let times = [listed, stored].map { $0.prefix { $0 != "." }.filter(\.isNumber) }
+    return times[1].isEmpty ? !times[0].isEmpty : zip(times[0], times[1]).contains { $0 != $1 }
   }
 
   private static func letters(of text: String) -> String {

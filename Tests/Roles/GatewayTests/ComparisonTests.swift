@@ -31,7 +31,8 @@ import Testing
     try await Hospital.run { hospital throws in
       hospital.archive((1...12).flatMap { study($0, objects: 2) })
       #expect(try await hospital.sync(.list).map(\.missing) == Array(repeating: 2, count: 12))
-      #expect(hospital.state.finds.count { $0 == "IMAGE" } == 3)
+      // Each of three batches is listed at the beginning and at the end.
+      #expect(hospital.state.finds.count { $0 == "IMAGE" } == 6)
     }
   }
 
@@ -93,14 +94,57 @@ import Testing
     }
   }
 
-  @Test func aStudyThatGrowsDuringAProofIsComparedAgain() async throws {
+  @Test(arguments: [{ $0 }, { _ in nil }, { _ in 1 }] as [@Sendable (Int) -> Int?])
+  func aStudyThatGrowsDuringAProofIsComparedAgain(count: @escaping @Sendable (Int) -> Int?)
+    async throws
+  {
     try await Hospital.run { hospital throws in
+      hospital.change { $0.habits.count = count }
       hospital.archive(study(1))
       _ = try await hospital.sync()
       hospital.change { $0.habits.lateGrowth = study(1, objects: 2) }
       let proof = try await hospital.proof()
       #expect(proof.causes == ["not_fetched"] && proof.bool("complete") == false)
       #expect(proof["listed"] == .object(["studies": 1, "series": 1, "objects": 2]))
+    }
+  }
+
+  @Test(arguments: [
+    (DicomTag.studyTime, "130000"), (.seriesDescription, "left knee"), (.modality, "CT"),
+    (.seriesNumber, "7"), (.instanceNumber, "7"),
+  ])
+  func aCorrectionThatKeepsAllUIDsIsNamedAndFetched(tag: DicomTag, value: String) async throws {
+    try await Hospital.run { hospital throws in
+      hospital.archive(study(1))
+      _ = try await hospital.sync()
+      hospital.archive(study(1).map { $0.with(tag, value) })
+      #expect(try await hospital.proof().causes == ["outdated"])
+      #expect(try await hospital.sync().map(\.fetched) == [1])
+      let proof = try await hospital.proof()
+      #expect(proof.bool("complete") == true && proof.causes.isEmpty)
+      #expect(proof["not_compared"]?.text.contains("a correction of pixels") == true)
+    }
+  }
+
+  @Test func aSeriesThatThePACSListsDifferentlyHidesNoCorrectionOfAnother() async throws {
+    try await Hospital.run { hospital throws in
+      let other = study(1)[0].with(.seriesUID, "2.9").with(.instanceUID, "3.9")
+      hospital.archive(study(1) + [other])
+      _ = try await hospital.sync()
+      hospital.change { $0.habits.listed = [.patientName: "Other"] }
+      hospital.archive([other.with(.patientName, "Other")])
+      #expect(try await hospital.sync().map(\.fetched) == [1])
+    }
+  }
+
+  @Test func aStudyWithoutDateAndPatientIDIsFoundByItsName() async throws {
+    try await Hospital.run { hospital throws in
+      hospital.change { $0.habits.limit = (3, .cancelled) }
+      let dated = (1...4).flatMap { study($0, date: "2021011\($0)") }
+      let all = dated + study(9, date: "", time: "", patient: "")
+      hospital.archive(zip(all, "ABCDE").map { $0.with(.patientName, "\($1)") })
+      _ = try await hospital.sync()
+      #expect(hospital.state.stored.count == 5)
     }
   }
 

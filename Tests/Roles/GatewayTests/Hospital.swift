@@ -255,24 +255,30 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
       return DicomAttributes(
         patientID: set.short(.patientID), patientName: set.short(.patientName),
         accession: set.short(.accession), studyUid: set.short(.studyUID),
-        studyDate: set.short(.studyDate))
+        seriesUid: set.short(.seriesUID), modality: set.short(.modality),
+        studyDate: set.short(.studyDate), seriesDescription: set.short(.seriesDescription),
+        instanceNumber: UInt32(clamping: set.integer(.instanceNumber) ?? 0),
+        studyTime: set.short(.studyTime), seriesNumber: set.short(.seriesNumber))
     }
     let known = try states(of: studies.flatMap(\.series).flatMap(\.instanceUids))
     return studies.map { study in
-      func differences(_ file: DicomAttributes) -> UInt32 {
-        let values = ListedValues(of: file, listed: study)
+      func differences(_ file: DicomAttributes, _ series: ListedSeries, _ place: Int) -> UInt32 {
+        let values = ListedValues(of: file, listed: study, series: series, at: place)
         return (values.contains(.patientID) ? values.union(.patient) : values).rawValue
       }
       let own = files.filter { $0.value.studyUid == study.studyUid }
       var answer = StoredStudy(
         files: UInt64(own.count), isIntact: state.damaged.isDisjoint(with: own.keys),
-        differences: own.values.map(differences).reduce(0, |),
+        differences: own.values.map { differences($0, ListedSeries(), 0) }.reduce(0, |),
         removed: state.removed.contains(study.studyUid))
-      for uid in study.series.flatMap(\.instanceUids) {
+      for (series, place) in study.series.flatMap({ one in
+        one.instanceUids.indices.map { (one, $0) }
+      }) {
+        let uid = series.instanceUids[place]
         var one = known[uid]!
         one.removed = one.removed || answer.removed
         one.intact = one.intact && !(readsContent && state.rotten.contains(uid))
-        one.differences = files[uid].map(differences) ?? 0
+        one.differences = files[uid].map { differences($0, series, place) } ?? 0
         answer.instances.append(one)
       }
       return answer

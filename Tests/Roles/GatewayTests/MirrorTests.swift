@@ -6,6 +6,7 @@ import TestScheduling
 import TestSupport
 import Testing
 
+@testable import DicomNetwork
 @testable import Gateway
 
 /// The mirror's rounds. The tests run its steps themselves.
@@ -71,6 +72,34 @@ import Testing
       try await hospital.restart()
       #expect(await hospital.round().state == .complete)
       #expect(hospital.state.moved.sorted() == ["3.1.1", "3.2.1"])
+    }
+  }
+
+  @Test func aNewObjectArrivesAlthoughADeletionHasMadeTheCountsEqual() async throws {
+    try await Hospital.run { hospital in
+      hospital.archive(study(1, objects: 2, date: today))
+      _ = await hospital.mirror.compareRecent()
+      hospital.change { $0.archived["3.1.1"] = nil }
+      _ = await hospital.mirror.compareRecent()
+      hospital.archive([study(1, objects: 3, date: today)[2]])
+      _ = await hospital.mirror.compareRecent()
+      #expect(hospital.state.stored.count == 3)
+    }
+  }
+
+  @Test func knownCharactersSpareMostQuestionsOfACutDay() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.habits.limit = (6, .cancelled) }
+      hospital.archive((1...8).flatMap { study($0, time: "000000") })
+      hospital.archive(study(9, time: "000000", patient: "P110"))
+      var comparison = Comparison(hospital.mirror.remote)
+      try await comparison.learnHabits()
+      let day = try #require(PACSStudy.day(of: "20200105"))
+      _ = try await comparison.count(day...day)
+      let all = hospital.state.finds.count
+      comparison.habits.assumesKnownCharacters = true
+      #expect(try await comparison.count(day...day) == [day: 9])
+      #expect(hospital.state.finds.count - all < all / 2)
     }
   }
 

@@ -60,6 +60,28 @@ import Testing
     #expect(try await compare(listed, [1, 3]).instances.map(\.removed) == [true, false])
   }
 
+  @Test func theValuesOfASeriesAndOfEachInstanceAreCompared() async throws {
+    _ = try await fixture.store(all: [1, 2].map { slice($0, [.seriesDescription: "T2"]).file() })
+    var study = listed
+    study.series = [
+      ListedSeries(
+        seriesUid: "1.2.2", instanceUids: ["1.2.3.1", "1.2.3.2"], description: "T1",
+        instanceNumbers: [1, 7])
+    ]
+    let states = try await fixture.called(by: .gateway, "pacs-1")
+      .ask(ImageOwnerMethods.checkInstances, CheckInstancesRequest(compared: [study]))
+      .compared[0].instances
+    let expected: [ListedValues] = [.seriesDescription, [.seriesDescription, .instanceNumber]]
+    #expect(states.map(\.differences) == expected.map(\.rawValue))
+  }
+
+  @Test(arguments: [("1030", false), ("10:30:15", false), ("103015.9", false), ("1031", true)])
+  func aTimeDiffersOnlyByTheDigitsThatBothState(time: String, differs: Bool) {
+    let values = ListedValues(
+      of: DicomAttributes(studyTime: "103015.25"), listed: ListedStudy(time: time))
+    #expect(values == (differs ? .time : []))
+  }
+
   @Test(arguments: [
     ("MÜLLER^ANNA^^", false), ("M?ller^Anna", false), ("", false), ("Möller^Anna", true),
     ("Müller^Anne", true), ("Müller", true), ("Mёller^Anna", true), ("Ким", true),

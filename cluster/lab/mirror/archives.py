@@ -2,10 +2,12 @@
 
 import dataclasses
 import datetime
+import hashlib
 import io
 import json
 import os
 import random
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,7 +17,7 @@ import httpx
 import pydicom
 from pydicom import uid
 
-from cluster.lab.harness import HOST, Lab, free_port, listens, run, wait_for
+from cluster.lab.harness import HOST, ROOT, Lab, free_port, kill, listens, run, wait_for
 from cluster.lab.pacs.gateway import Gateway
 
 Line = dict[str, Any]
@@ -113,22 +115,25 @@ class Archive:
 
 
 class Orthanc(Archive):
-    def __init__(self, lab: Lab, title: str, **settings: Any) -> None:
+    def __init__(self, lab: Lab, title: str, storage: Path | None = None, **settings: Any) -> None:
+        """`storage` is the folder of an earlier Orthanc. This one begins with a copy of it."""
         self.title, self.port, self.folder = title, free_port(), lab.folder()
         self.files: list[File] = []
-        self._ids: dict[str, str] = {}
+        if storage:
+            shutil.copytree(storage, self.folder / "OrthancStorage")
         http = free_port()
         usual = {"DicomAet": title, "DicomPort": self.port, "HttpPort": http}
         # The default of 10 s is too short for a busy machine.
         usual["DicomScuTimeout"] = 120
         (self.folder / "orthanc.json").write_text(json.dumps(usual | settings))
-        self.pid = lab.start(
+        self.process = lab.start(
             "/usr/sbin/Orthanc",
             "orthanc.json",
             cwd=self.folder,
             environment=NO_DELAY,
             ready=lambda: listens(http) and listens(self.port),
-        ).pid
+        )
+        self.pid = self.process.pid
         # Orthanc closes an idle connection after a second, also while a request is on its way.
         self.http = httpx.Client(
             base_url=f"http://{HOST}:{http}",
@@ -139,11 +144,12 @@ class Orthanc(Archive):
         lab.callback(self.http.close)
 
     @classmethod
-    def limited(cls, lab: Lab, files: list[File]) -> "Orthanc":
+    def limited(cls, lab: Lab, files: list[File], storage: Path | None = None) -> "Orthanc":
         """A PACS that lists at most 100 matches, and reads each object from its disk."""
         pacs = cls(
             lab,
             "PACS",
+            storage,
             LimitFindResults=100,
             LimitFindInstances=100,
             MaximumStorageCacheSize=0,
@@ -152,21 +158,41 @@ class Orthanc(Archive):
         pacs.add(files)
         return pacs
 
+    @classmethod
+    def kept(cls, lab: Lab, files: list[File]) -> "Orthanc":
+        """The same as `limited`. Filling is slow, so later runs copy the folder of the first."""
+        name = hashlib.sha256(b"".join(file.content for file in files)).hexdigest()[:16]
+        storage = ROOT / ".build-lab" / "pacs" / name
+        if not storage.exists():
+            first = cls.limited(lab, files)
+            kill(first.process)
+            storage.parent.mkdir(parents=True, exist_ok=True)
+            Path(shutil.move(first.folder / "OrthancStorage", f"{storage}.{first.pid}")).rename(
+                storage
+            )
+        pacs = cls.limited(lab, [], storage)
+        assert pacs.http.get("/statistics").json()["CountInstances"] == len(files)
+        pacs.files += files
+        return pacs
+
     def add(self, files: list[File]) -> None:
         for file in files:
-            answer = self.http.post("/instances", content=file.content).raise_for_status()
-            self._ids[file.instance] = answer.json()["ID"]
+            self.http.post("/instances", content=file.content).raise_for_status()
         self.files += files
 
+    def _resource(self, file: File) -> str:
+        [found] = self.http.post("/tools/lookup", content=file.instance).json()
+        return str(found["Path"])
+
     def delete(self, file: File) -> None:
-        self.http.delete(f"/instances/{self._ids[file.instance]}").raise_for_status()
+        self.http.delete(self._resource(file)).raise_for_status()
 
     def know(self, title: str, port: int) -> None:
         peer = {"AET": title, "Host": HOST, "Port": port}
         self.http.put(f"/modalities/{title}", json=peer).raise_for_status()
 
     def path(self, file: File) -> Path:
-        name = self.http.get(f"/instances/{self._ids[file.instance]}").json()["FileUuid"]
+        name = self.http.get(self._resource(file)).json()["FileUuid"]
         return Path(self.folder, "OrthancStorage", name[:2], name[2:4], name)
 
 

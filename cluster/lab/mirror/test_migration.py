@@ -15,7 +15,7 @@ pytestmark = pytest.mark.timeout(3 * 3600)
 
 @pytest.fixture(scope="module")
 def orthanc(shared_lab, options):
-    return Orthanc.limited(shared_lab, list(studies(options.studies, seed=1)))
+    return Orthanc.kept(shared_lab, list(studies(options.studies, seed=1)))
 
 
 def make_unreadable(lab, archive):
@@ -134,7 +134,9 @@ def fetch_with_orthanc(lab, source):
 
 def test_the_cost_of_a_round_and_the_speed_of_the_first_copy(lab, orthanc, options):
     tenth = list(studies(options.studies // 10, seed=3))
-    short, _, _ = rounds(lab, lambda own, _: Orthanc.limited(own, tenth))
+    small = Orthanc.kept(lab, tenth)
+    short, _, short_second = rounds(lab, lambda *_: small)
+    short_rival = fetch_with_orthanc(lab, small)
     seconds, first, second = rounds(lab, lambda *_: orthanc)
     rival = fetch_with_orthanc(lab, orthanc)
     figures = [
@@ -142,6 +144,7 @@ def test_the_cost_of_a_round_and_the_speed_of_the_first_copy(lab, orthanc, optio
         (f"all studies {seconds:.1f} s, a tenth {short:.1f} s", seconds / short, 12),
         (f"the mirror {seconds:.1f} s, Orthanc {rival:.1f} s", seconds / rival, 1),
     ]
+    print(f"a tenth: unchanged round {short_second:.2f} s, Orthanc's copy {short_rival:.1f} s")
     for text, ratio, goal in figures:
         print(f"{text}: {ratio:.3f}; the goal is at most {goal}")
     assert [text for text, ratio, goal in figures if ratio > goal] == []

@@ -26,7 +26,7 @@ struct PacsProofCommand: ClusterCommand {
 
       JSON: the statement as one line {"type":"proof"}, or with --verify as {"type":"verified"}. \
       Among its keys are complete, pacs, since, until, finished_at, listed, readable, differences, \
-      gaps, interruption, authority_sha256 (docs/formats/proof.md).
+      gaps, interruption, not_compared, authority_sha256 (docs/formats/proof.md).
 
       Exit codes: 0 the archive is complete; 1 it is not, or a part could not be listed or \
       compared; 65 the proof does not verify.
@@ -136,6 +136,10 @@ struct PacsProofCommand: ClusterCommand {
     if entries.count > 20 { output.print("and \(entries.count - 20) more") }
     if !text("interruption").isEmpty {
       output.print(printable("the comparison has ended early: \(text("interruption"))"))
+    }
+    if case .array(let items)? = statement["not_compared"] {
+      output.print("not compared, because the PACS's answers cannot show it:")
+      for case .string(let item) in items { output.print(printable("  \(item)")) }
     }
     let isComplete = statement.bool("complete") == true
     output.print(

@@ -43,6 +43,9 @@ struct MirrorCalendar: Sendable {
     Set(days.filter { $0.value.isCompared && !$0.value.isComplete }.keys)
   }
 
+  /// Whether the PACS has miscounted on so many days that no count of it shows a change.
+  var hasManyWrongCounts: Bool { days.values.count(where: \.hasWrongCounts) * 20 > days.count }
+
   /// Adds days that wait for their first comparison.
   mutating func expect(_ studies: [Int: Int]) {
     for (day, count) in studies where days[day] == nil {

@@ -62,7 +62,8 @@ final class PACSMirror: Sendable {
   /// Every so many rounds, a day is compared object by object even if its counts agree.
   private static let recentRotation = 12
   private static let pastRotation = 60
-  /// Every so many rounds, the whole PACS is searched for studies without a date.
+  /// Every so many rounds, the whole PACS is searched for studies without a date, and cut lists
+  /// are searched for new characters.
   private static let sweepRotation: UInt64 = 7
 
   private var interval: Duration { MirrorSettings.interval }
@@ -140,7 +141,9 @@ final class PACSMirror: Sendable {
       case .days(let days):
         let recent = Self.recent(at: Runtime.clock.wallMilliseconds())
         do {
-          if !recent.contains(days.upperBound) { try await compare(days, isDue: isDue) }
+          if !recent.contains(days.upperBound) {
+            try await compare(days, isRoutine: round % Self.sweepRotation != 0, isDue: isDue)
+          }
         } catch {
           // Days on which a working PACS always fails must not keep the round from the others.
           guard RemotePACS.isFaultOfAnswer(error), !Task.isCancelled,
@@ -248,6 +251,7 @@ final class PACSMirror: Sendable {
     comparison.patience = interval * 12
     if !relearns, let habits = state.withLock({ $0.habits }) {
       comparison.habits = habits
+      comparison.habits.assumesKnownCharacters = false
     } else {
       try await comparison.learnHabits()
       state.withLock { [habits = comparison.habits] in $0.habits = habits }
@@ -257,18 +261,25 @@ final class PACSMirror: Sendable {
 
   /// Compares some days.
   ///
-  /// - Parameter isDue: says whether it is a day's turn to be compared object by object.
-  private func compare(_ days: ClosedRange<Int>, isDue: (Int) -> Bool) async throws {
+  /// - Parameters:
+  ///   - isRoutine: whether complete days may be divided by the known characters alone.
+  ///   - isDue: says whether it is a day's turn to be compared object by object.
+  private func compare(_ days: ClosedRange<Int>, isRoutine: Bool = false, isDue: (Int) -> Bool)
+    async throws
+  {
     let (calendar, sighted) = state.withLock { ($0.calendar, $0.sighted) }
     let expected = calendar.studies.filter { days.contains($0.key) }
+    let miscounts = calendar.hasManyWrongCounts
     func isTrusted(_ day: Int) -> Bool {
       calendar.days[day].map { $0.isCompared && !$0.hasWrongCounts } == true && !isDue(day)
+        && !miscounts
     }
     var comparison = try await comparison()
     // Only a cut day costs more if it is listed thoroughly.
     let large = expected.filter { $0.value >= comparison.habits.longest }.keys
     let isThorough =
       expected.isEmpty || large.contains { !isTrusted($0) || calendar.days[$0]?.isComplete != true }
+    comparison.habits.assumesKnownCharacters = isRoutine && !isThorough
     var listing = try await comparison.list(days, expected: expected, isThorough: isThorough)
     if listing.studies.count < expected.values.reduce(0, +) {
       // Either studies were deleted, or the PACS has begun to cut its lists.
@@ -283,7 +294,7 @@ final class PACSMirror: Sendable {
   }
 
   private func compareUndated(round: UInt64, isDue: Bool) async throws {
-    let (last, row) = state.withLock { ($0.sweep, $0.calendar.days[nil]) }
+    let (last, calendar) = state.withLock { ($0.sweep, $0.calendar) }
     // A PACS without counts lists each study's objects anyway, which costs more than a search.
     let known = last.flatMap { $0.givesCounts && round < $0.round + Self.sweepRotation ? $0 : nil }
     var comparison = try await comparison()
@@ -300,7 +311,8 @@ final class PACSMirror: Sendable {
         $0.givesCounts
       )
     }
-    let isTrusted = row?.hasWrongCounts == false && !isDue
+    let isTrusted =
+      calendar.days[nil]?.hasWrongCounts == false && !isDue && !calendar.hasManyWrongCounts
     try await compare(listing, as: nil, with: comparison) { _ in isTrusted }
   }
 

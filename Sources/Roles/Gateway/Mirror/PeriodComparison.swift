@@ -31,7 +31,7 @@ struct PeriodComparison: Sendable {
   func run(_ send: Send) async throws {
     var proof = proof
     do {
-      let limit = try await compare(send) { outcomes, gaps in
+      let (limit, time) = try await compare(send) { outcomes, gaps in
         proof?.add(outcomes, gaps)
         let lists = gaps.map {
           ComparedStudy(
@@ -49,6 +49,7 @@ struct PeriodComparison: Sendable {
         }
       }
       proof?.listLimit = limit
+      proof?.listedAgainAt = time
     } catch {
       let cause = remote.describe(error)
       guard proof != nil, !Task.isCancelled else { throw cause }
@@ -59,10 +60,11 @@ struct PeriodComparison: Sendable {
     await remote.context.record("signed proof", proof.summary)
   }
 
-  /// Returns the length at which the PACS cuts its lists, if it has.
+  /// Returns the length at which the PACS cuts its lists, if it has, and a time after which all was
+  /// listed.
   private func compare(
     _ send: Send, _ report: ([StudyOutcome], [ListingGap]) async throws -> Void
-  ) async throws -> Int? {
+  ) async throws -> (limit: Int?, listedAgainAt: Timestamp) {
     var comparison = Comparison(remote)
     comparison.fetches = request.kind == .fetch
     comparison.trustsMemory = request.kind != .fetch
@@ -76,41 +78,44 @@ struct PeriodComparison: Sendable {
     var stamps: [Int: Int] = [:]
     var results: [Int: StudyOutcome.Counts] = [:]
     var gaps: Set<ListingGap> = []
-    func compare(_ listing: Comparison.Listing, with comparison: Comparison) async throws {
+    func compare(_ listing: Comparison.Listing, with first: Comparison) async throws {
       try await report([], listing.gaps.filter { gaps.insert($0).inserted })
-      let new = listing.studies.filter {
-        stamps.updateValue($0.stamp, forKey: $0.uid.hashValue) != $0.stamp
-      }
-      try await comparison.compare(new) { _ in
+      var comparison = first
+      for key in listing.studies.map(\.uid.hashValue) { comparison.formerStamps[key] = stamps[key] }
+      try await comparison.compare(listing.studies) { _ in
         false
       } report: { outcomes in
+        for outcome in outcomes { stamps[outcome.uid.hashValue] = outcome.stamp }
         let changes = outcomes.map {
           results.updateValue($0.counts, forKey: $0.uid.hashValue).map($0.change) ?? $0
         }
         try await report(changes, [])
       }
     }
-    for part in parts {
-      let listing = try await comparison.list(part, expected: studies, isThorough: true)
-      try await compare(listing, with: comparison)
-    }
-    var undated: [String] = []
-    if !request.withoutUndated {
-      let listing = try await comparison.listUndated(known: nil) { [days, stamps] in
-        $0.day.map(days.contains) == true && stamps[$0.uid.hashValue] == nil
+    func compareDated() async throws {
+      for part in parts {
+        let listing = try await comparison.list(part, expected: studies, isThorough: true)
+        try await compare(listing, with: comparison)
       }
-      undated = listing.studies.filter { $0.day == nil }.map(\.uid)
+    }
+    try await compareDated()
+    // The first parts may have been compared days ago, and no count shows each change.
+    let time = Runtime.clock.wallTime()
+    var others: Set<String> = []
+    if !request.withoutUndated {
+      let listing = try await comparison.listUndated(known: nil, isThorough: true) {
+        [days, stamps] in $0.day.map(days.contains) == true && stamps[$0.uid.hashValue] == nil
+      }
+      others = Set(listing.studies.map(\.uid))
       try await compare(listing, with: comparison)
     }
-    // The first parts may have been compared days ago.
-    for part in parts {
-      let listing = try await comparison.list(part, expected: studies, isThorough: false)
+    try await compareDated()
+    if !others.isEmpty {
+      let listing = try await comparison.listUndated(known: others.sorted()) { [others] in
+        others.contains($0.uid)
+      }
       try await compare(listing, with: comparison)
     }
-    if !undated.isEmpty {
-      let listing = try await comparison.listUndated(known: undated) { _ in false }
-      try await compare(listing, with: comparison)
-    }
-    return comparison.habits.limit
+    return (comparison.habits.limit, time)
   }
 }

@@ -24,6 +24,8 @@ final class RemotePACS: Sendable {
     var settled: Set<Int> = []
     /// The suspect lists that a move of their whole series or study has confirmed.
     var confirmed: Set<Int> = []
+    /// The studies of which the archive has had more files than the PACS states.
+    var shrunk: Set<Int> = []
   }
 
   let context: GatewayContext
@@ -77,7 +79,9 @@ final class RemotePACS: Sendable {
   func remember(_ change: (inout Memory) -> Void) {
     memory.withLock {
       if $0.failures.count > Self.memorySize { $0.failures = [:] }
-      if $0.settled.count > Self.memorySize { $0.settled = [] }
+      // A PACS that takes values from its RIS contradicts each of its series.
+      if $0.settled.count > 8 * Self.memorySize { $0.settled = [] }
+      if $0.shrunk.count > Self.memorySize { $0.shrunk = [] }
       if $0.confirmed.count > Self.memorySize { $0.confirmed = [] }
       change(&$0)
     }

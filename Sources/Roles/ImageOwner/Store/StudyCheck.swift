@@ -73,9 +73,9 @@ struct StudyCheck {
         let own = found.removeFirst()
         if own.removedLevels.contains(.study) { answer.removed = true }
         if own.isRemoved { answer.removedSeries.append(series.seriesUid) }
-        for (var state, file) in zip(own.instances, own.files) {
-          if let (copy, dicom) = file {
-            let values = ListedValues(of: dicom, listed: study, series: series.seriesUid)
+        for (place, var state) in own.instances.enumerated() {
+          if let (copy, dicom) = own.files[place] {
+            let values = ListedValues(of: dicom, listed: study, series: series, at: place)
             state.differences = try await addingPatient(to: values, of: copy.object, study).rawValue
             if unreadable.contains(copy.file.fileID) { state.intact = false }
           }

@@ -52,7 +52,7 @@ struct Batch: Sendable {
             comparison.trustsMemory && remote.memory.withLock { $0.confirmed.contains(mark) }
           }
         }
-        open.removeAll { studies[$0].bar != nil }
+        open.removeAll { studies[$0].bar != nil || isUnchanged(studies[$0]) }
         await link.close()
         try await awaitSpool(open)
         try await judge(open)
@@ -61,6 +61,11 @@ struct Batch: Sendable {
         if open.isEmpty { return }
       }
     }
+  }
+
+  /// Whether the PACS lists a study as it did for the former comparison, whose result then holds.
+  private func isUnchanged(_ work: StudyWork) -> Bool {
+    work.states.isEmpty && comparison.formerStamps[work.study.uid.hashValue] == work.stamp
   }
 
   /// Returns the results, and remembers why objects are still missing.
@@ -78,7 +83,9 @@ struct Batch: Sendable {
         }
       }
     }
-    return studies.map { $0.outcome(remote, withUIDs: comparison.returnsUIDs) }
+    return studies.filter { !isUnchanged($0) }.map {
+      $0.outcome(remote, withUIDs: comparison.returnsUIDs)
+    }
   }
 
   // MARK: The archive
@@ -108,18 +115,20 @@ struct Batch: Sendable {
     for at in open {
       studies[at].states = [:]
       studies[at].removed = []
-      let all = studies[at].contents.stored.map { ($0.uid, $0.series.instances.sorted()) }
+      let all = studies[at].contents.stored
       // A study without a listed series may still have been removed.
-      for (uid, instances) in all.isEmpty ? [("", [])] : all {
+      for (uid, series) in all.isEmpty ? [("", StudyContents.Series())] : all {
+        let instances = series.instances.sorted()
         for start in stride(from: 0, to: max(1, instances.count), by: size) {
           let some = Array(instances[start...].prefix(size))
-          if max(1, some.count) > room {
+          // The values of a series and of a study take as many bytes as several UIDs.
+          if some.count + 3 > room, !call.isEmpty {
             try await ask(exchange(&call, with: []))
             room = size
           }
-          room -= max(1, some.count)
+          room -= some.count + 3
           if call.last?.at != at { call.append((at, studies[at].study.listed)) }
-          call[call.count - 1].study.series.append(ListedSeries(seriesUid: uid, instanceUids: some))
+          call[call.count - 1].study.series.append(series.listed(as: uid, with: some))
         }
       }
     }
@@ -183,17 +192,17 @@ struct Batch: Sendable {
   private mutating func wanted(_ at: Int) -> Set<String> {
     let work = studies[at]
     let candidates = work.instances.filter { uid in
-      guard work.isAbsent(uid) || work.outdatedValues(of: uid) != nil else { return false }
+      guard work.isAbsent(uid) || work.outdated(uid) != nil else { return false }
       return !work.asked.contains(uid) && !work.arrived.contains(uid)
         && !remote.forwarder.isSpooled(uid) && !comparison.postpones(uid)
     }
     var corrections: Set<String> = []
-    for (values, uids) in Dictionary(grouping: candidates, by: work.outdatedValues) {
+    for (values, uids) in Dictionary(grouping: candidates, by: work.outdated) {
       guard let values else { continue }
       // Many archives correct only their database. One object shows whether this one sends more.
       let isNew = studies[at].sampled.insert(values).inserted
       let isRefused = work.instances.contains {
-        work.outdatedValues(of: $0) == values
+        work.outdated($0) == values
           && (work.arrived.contains($0) || remote.forwarder.isSpooled($0))
       }
       if !isRefused { corrections.formUnion(isNew ? uids.prefix(1) : uids[...]) }

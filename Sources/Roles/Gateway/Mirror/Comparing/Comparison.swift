@@ -32,13 +32,16 @@ struct Comparison: Sendable {
   /// How long an object that has failed twice is not asked for.
   var patience = Duration.zero
   var habits = ListingHabits()
+  /// The stamps of the studies that were compared already, by the hashes of their UIDs. Such a
+  /// study is listed again, and is reported only if it has changed.
+  var formerStamps: [Int: Int] = [:]
   /// The number of batches that run at once. Orthanc serves four associations, and its other peers
   /// need one. It is 1 if the PACS serves only one.
   private var lanes: Int { remote.serialUntil.withLock { $0 } > .now ? 1 : 3 }
 
   /// The most studies that are listed before they are compared, unless they are of one day.
   static let studiesInPart = 500
-  private static let studiesInBatch = 25
+  private static let studiesInBatch = 25...100
   private static let objectsInBatch = 2000
 
   init(_ remote: RemotePACS) { self.remote = remote }
@@ -86,16 +89,18 @@ struct Comparison: Sendable {
   ///
   /// - Parameters:
   ///   - known: their UIDs from an earlier search of the whole PACS, or nil to search it.
+  ///   - isThorough: whether that search uses two keys, to find studies that lack one.
   ///   - keepsDated: gets each other study that is seen, also repeatedly, and says whether to list
   ///     it too. Ranges of dates may have missed it.
-  mutating func listUndated(known: [String]?, keepsDated: @escaping (PACSStudy) -> Bool)
-    async throws -> Listing
-  {
+  mutating func listUndated(
+    known: [String]?, isThorough: Bool = false, keepsDated: @escaping (PACSStudy) -> Bool
+  ) async throws -> Listing {
     var studies: [String: PACSStudy] = [:]
     let gaps = try await listing {
       if $0.day == nil || keepsDated($0) { studies[$0.uid] = $0 }
     } with: {
-      if let known { try await $0.listUndated(known: known) } else { try await $0.sweep() }
+      guard let known else { return try await $0.sweep(isThorough: isThorough) }
+      try await $0.listUndated(known: known)
     }
     return Listing(studies.values, gaps.filter { $0.day == nil })
   }
@@ -144,8 +149,14 @@ struct Comparison: Sendable {
     for start in stride(from: 0, to: studies.count, by: 250) {
       let some = Array(studies[start...].prefix(250))
       let answers = try await remote.context.site.compare(some.map(\.listed), readsContent: false)
-      for (study, stored) in zip(some, answers)
-      where stored.isIntact && Int(stored.files) == study.statedInstances {
+      for (study, stored) in zip(some, answers) {
+        // After a deletion in the PACS, a new object would make the counts equal again.
+        if Int(stored.files) > study.statedInstances ?? 0 {
+          remote.remember { $0.shrunk.insert(study.uid.hashValue) }
+        }
+        guard stored.isIntact, Int(stored.files) == study.statedInstances,
+          !remote.memory.withLock({ $0.shrunk.contains(study.uid.hashValue) })
+        else { continue }
         let values = ListedValues(rawValue: stored.differences)
         let mark = StudyWork.mark(values, of: study)
         guard
@@ -183,12 +194,20 @@ struct Comparison: Sendable {
   private func batches(of studies: [PACSStudy], bars: [String: StoreReply]) -> [Batch] {
     var parts: [[StudyWork]] = []
     var room = 0
-    let size = min(Self.studiesInBatch, (studies.count + lanes - 1) / lanes)
+    var jointRoom = 0
+    let size = min(Self.studiesInBatch.upperBound, (studies.count + lanes - 1) / lanes)
     for study in studies {
       let objects = study.statedInstances ?? 100
-      if objects > room || parts.last?.count == size {
+      let count = parts.last?.count ?? 0
+      // A batch of small studies ends with a full joint listing, because each question is costly.
+      let isFull = objects > jointRoom && count >= Self.studiesInBatch.lowerBound
+      if objects > room || count == size || isFull {
         parts.append([])
         room = Self.objectsInBatch
+        jointRoom = 0
+      }
+      if objects <= habits.jointObjects {
+        jointRoom = (objects > jointRoom ? habits.jointObjects : jointRoom) - objects
       }
       parts[parts.count - 1].append(StudyWork(study, bar: bars[study.uid]))
       room -= objects

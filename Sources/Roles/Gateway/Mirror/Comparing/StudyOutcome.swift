@@ -44,6 +44,11 @@ struct Difference: Sendable {
   var detail = ""
 
   var text: String { detail.isEmpty ? cause.text : "\(cause.text) (\(detail))" }
+
+  /// Returns a number for the difference of one instance, or for an empty UID that of its list.
+  fileprivate func mark(of instance: String) -> Int {
+    [series, instance, cause.isAccepted ? "accepted" : ""].hashValue
+  }
 }
 
 /// The result of comparing one study.
@@ -65,6 +70,8 @@ struct StudyOutcome: Sendable {
   /// The UIDs of all listed instances, if the comparison was asked for them.
   var instanceUIDs: [String] = []
   var hasWrongCounts = false
+  /// A number that changes with all that the PACS has listed of the study.
+  var stamp = 0
   /// What the study adds to the numbers of listed studies, and of those that are wholly readable.
   var studies = 1
   var readableStudies = 0
@@ -80,6 +87,8 @@ struct StudyOutcome: Sendable {
   /// The counts without the lists, which a long comparison keeps for each study.
   struct Counts: Sendable {
     fileprivate let numbers: [Int]
+    /// The marks of the differences, except for those of erased objects.
+    fileprivate let named: Set<Int>
     fileprivate let hasFaults: Bool
   }
 
@@ -88,15 +97,29 @@ struct StudyOutcome: Sendable {
   }
 
   var counts: Counts {
-    Counts(numbers: Self.numbers.map { self[keyPath: $0] }, hasFaults: !faults.isEmpty)
+    let named = differences.filter { $0.cause != .erased }.flatMap { difference in
+      (difference.instances.isEmpty ? [""] : difference.instances).map(difference.mark)
+    }
+    return Counts(
+      numbers: Self.numbers.map { self[keyPath: $0] }, named: Set(named),
+      hasFaults: !faults.isEmpty)
   }
 
   /// Returns what this second result for a study adds to the first one.
   func change(since earlier: Counts) -> StudyOutcome {
     var change = self
     for (number, value) in zip(Self.numbers, earlier.numbers) { change[keyPath: number] -= value }
-    change.differences = earlier.hasFaults ? [] : faults
-    if earlier.hasFaults { change.missing = fetched }
+    change.differences = differences.compactMap { difference in
+      if difference.cause == .erased { return nil }
+      if difference.instances.isEmpty {
+        return earlier.named.contains(difference.mark(of: "")) ? nil : difference
+      }
+      var new = difference
+      new.instances.removeAll { earlier.named.contains(difference.mark(of: $0)) }
+      new.count = new.instances.count
+      return new.count == 0 ? nil : new
+    }
+    if earlier.hasFaults { change.missing = change.faults.reduce(fetched) { $0 + $1.count } }
     return change
   }
 

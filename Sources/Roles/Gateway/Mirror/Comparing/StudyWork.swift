@@ -4,6 +4,14 @@ import Messages
 
 /// One study during its comparison: what the PACS lists, what the archive has, and what was tried.
 struct StudyWork: Sendable {
+  /// The values in which stored files of one series differ from the listing. One fetched object
+  /// shows whether the PACS's own files of that series differ too.
+  struct Discrepancy: Hashable, Sendable {
+    let values: ListedValues
+    /// The fingerprint of the listed series.
+    let series: Int
+  }
+
   let study: PACSStudy
   /// The owner's answer if an erasure keeps the study out.
   let bar: StoreReply?
@@ -19,9 +27,13 @@ struct StudyWork: Sendable {
   /// The UIDs of the study and of its series, if they were moved whole because of a doubt.
   var movedWhole: Set<String> = []
   /// The differences for which one object was fetched, to learn whether the PACS sends new values.
-  var sampled: Set<ListedValues> = []
+  var sampled: Set<Discrepancy> = []
+  /// A number that changes with all that the PACS has last listed of the study.
+  private(set) var stamp = 0
+  /// The differences of the intact instances that have some.
+  private var discrepancies: [String: Discrepancy] = [:]
   /// The differences that the PACS's own files have.
-  private var settled: Set<ListedValues> = []
+  private var settled: Set<Discrepancy> = []
   /// The instances that were missing or outdated at some time.
   private var lacked: Set<String> = []
   private var hasWrongCounts = false
@@ -34,9 +46,11 @@ struct StudyWork: Sendable {
   var instances: [String] { contents.stored.flatMap { $0.series.instances.sorted() } }
 
   /// Returns the number under which ``RemotePACS/Memory/settled`` has these differences.
-  static func mark(_ values: ListedValues, of study: PACSStudy) -> Int {
+  ///
+  /// - Parameter series: the fingerprint of their series, or 0 for all differences of the study.
+  static func mark(_ values: ListedValues, of study: PACSStudy, series: Int = 0) -> Int {
     // A merge here changes `patient`, but nothing in the PACS.
-    [study.fingerprint, Int(values.subtracting(.patient).rawValue)].hashValue
+    [study.fingerprint, series, Int(values.subtracting(.patient).rawValue)].hashValue
   }
 
   /// Returns the same for a move of the study, or of a series, with the present lists.
@@ -57,6 +71,8 @@ struct StudyWork: Sendable {
   ///   what a list has.
   mutating func take(_ new: StudyContents, isConfirmed: (Int) -> Bool) {
     if states.isEmpty { hasWrongCounts = study.statedInstances.map { $0 != new.count } ?? false }
+    let counts = [study.fingerprint, study.statedSeries ?? 0, study.statedInstances ?? 0]
+    stamp = (counts + [new.series.mapValues(\.fingerprint).hashValue]).hashValue
     let old = exchange(&contents, with: new)
     var cleared = Set(
       (new.series.keys + [study.uid]).filter {
@@ -101,20 +117,27 @@ struct StudyWork: Sendable {
   ///
   /// - Parameter trustsMemory: whether the conclusions of earlier comparisons count.
   mutating func conclude(_ remote: RemotePACS, trustsMemory: Bool) {
-    for (uid, state) in states where state.intact && state.differences != 0 {
-      let values = ListedValues(rawValue: state.differences)
-      guard !settled.contains(values) else { continue }
-      let mark = Self.mark(values, of: study)
-      if arrived.contains(uid), !remote.isUnkept(uid) {
-        settled.insert(values)
-        remote.remember { $0.settled.insert(mark) }
-      } else if trustsMemory, remote.memory.withLock({ $0.settled.contains(mark) }) {
-        settled.insert(values)
+    discrepancies = [:]
+    for series in contents.series.values {
+      let differing = series.instances.filter { states[$0]?.intact == true && values(of: $0) != [] }
+      let fingerprint = differing.isEmpty ? 0 : series.fingerprint
+      for uid in differing {
+        discrepancies[uid] = Discrepancy(values: values(of: uid), series: fingerprint)
       }
     }
-    for uid in states.keys where isAbsent(uid) || outdatedValues(of: uid) != nil {
-      lacked.insert(uid)
+    for (uid, found) in discrepancies where !settled.contains(found) {
+      let mark = Self.mark(found.values, of: study, series: found.series)
+      if arrived.contains(uid), !remote.isUnkept(uid) {
+        settled.insert(found)
+        remote.remember { $0.settled.insert(mark) }
+      } else if trustsMemory, remote.memory.withLock({ $0.settled.contains(mark) }) {
+        settled.insert(found)
+      }
     }
+    for uid in states.keys where isAbsent(uid) || outdated(uid) != nil { lacked.insert(uid) }
+    let all = ListedValues(discrepancies.values.map(\.values)).subtracting(.belowStudy)
+    guard !all.isEmpty, settled.isSuperset(of: discrepancies.values) else { return }
+    remote.remember { [study] in $0.settled.insert(Self.mark(all, of: study)) }
   }
 
   func isAbsent(_ uid: String) -> Bool {
@@ -123,10 +146,8 @@ struct StudyWork: Sendable {
   }
 
   /// Returns the values that a new copy of a stored instance may correct, or nil if there are none.
-  func outdatedValues(of uid: String) -> ListedValues? {
-    guard let state = states[uid], state.intact, state.differences != 0 else { return nil }
-    let values = ListedValues(rawValue: state.differences)
-    return settled.contains(values) ? nil : values
+  func outdated(_ uid: String) -> Discrepancy? {
+    discrepancies[uid].flatMap { settled.contains($0) ? nil : $0 }
   }
 
   // MARK: The result
@@ -139,7 +160,7 @@ struct StudyWork: Sendable {
     if !state.intact, state.erased || state.removed {
       return (state.erased ? .erased : .removed, "")
     }
-    if state.intact, outdatedValues(of: uid) == nil {
+    if state.intact, outdated(uid) == nil {
       return values.isEmpty
         ? nil : (values.isMisplaced ? .misplaced : .listedDifferently, "\(values)")
     }
@@ -168,7 +189,7 @@ struct StudyWork: Sendable {
         if found?.0.isAccepted == false {
           outcome.missing += 1
         } else if lacked.contains(instance), states[instance]?.intact == true,
-          arrived.contains(instance), found == nil || !sampled.contains(values(of: instance))
+          arrived.contains(instance), discrepancies[instance].map(sampled.contains) != true
         {
           outcome.missing += 1
           outcome.fetched += 1
@@ -201,6 +222,7 @@ struct StudyWork: Sendable {
       outcome.readableStudies = 1
     }
     outcome.hasWrongCounts = hasWrongCounts
+    outcome.stamp = stamp
     if withUIDs { outcome.instanceUIDs = instances }
     return outcome
   }

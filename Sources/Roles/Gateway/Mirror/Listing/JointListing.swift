@@ -1,4 +1,5 @@
 import Dicom
+import Messages
 
 /// Lists the objects of several small studies with two questions. Orthanc reads its whole index for
 /// each question, so questions for single series make a migration quadratic.
@@ -13,8 +14,7 @@ struct JointListing {
 
   /// Returns the contents of some of the studies, by their UIDs.
   func contents(of studies: [PACSStudy]) async throws -> [String: StudyContents] {
-    // Orthanc's usual limit for instances is 100.
-    let most = min(habits.limit ?? 100, 100) - 1
+    let most = habits.jointObjects
     var groups: [[PACSStudy]] = []
     var room = 0
     for study in studies where study.statedSeries != nil {
@@ -42,22 +42,22 @@ struct JointListing {
   private func list(_ studies: [PACSStudy]) async throws -> [String: StudyContents] {
     var found = Dictionary(studies.map { ($0.uid, StudyContents()) }) { $1 }
     let uids = studies.map(\.uid).joined(separator: "\\")
-    let series = DataSet([
-      .level: "SERIES", .studyUID: uids, .seriesUID: "", .seriesDescription: "", .modality: "",
-      .seriesNumber: "", .relatedInstances: "",
-    ])
-    try await ask(series) { match in
+    try await ask(ListedSeries.keys.with(.studyUID, uids).with(.seriesUID, "")) { match in
       let uid = match.short(.seriesUID)
       guard DicomUID.isUsable(uid), found[match.short(.studyUID)] != nil else { throw Mismatch() }
       found[match.short(.studyUID)]?.series[uid] = StudyContents.Series(
-        stated: match.statedCount(.relatedInstances), isAnswer: match.isOfAnswerSeries)
+        stated: match.statedCount(.relatedInstances), values: ListedSeries(match))
     }
-    let instances = DataSet([.level: "IMAGE", .studyUID: uids, .seriesUID: "", .instanceUID: ""])
+    let instances = DataSet([
+      .level: "IMAGE", .studyUID: uids, .seriesUID: "", .instanceUID: "", .instanceNumber: "",
+    ])
     try await ask(instances) { match in
       let uid = match.short(.instanceUID)
-      guard DicomUID.isUsable(uid),
-        found[match.short(.studyUID)]?.series[match.short(.seriesUID)]?.instances.insert(uid) != nil
+      let study = match.short(.studyUID)
+      let series = match.short(.seriesUID)
+      guard DicomUID.isUsable(uid), found[study]?.series[series]?.instances.insert(uid) != nil
       else { throw Mismatch() }
+      found[study]?.series[series]?.numbers[uid] = match.integer(.instanceNumber)
     }
     for study in studies {
       guard let own = found[study.uid], own.count == study.statedInstances,

@@ -20,7 +20,7 @@ struct PACSStudy: Sendable {
   static let keys = DataSet([
     .level: "STUDY", .studyUID: "", .studyDate: "", .studyTime: "", .accession: "",
     .studyDescription: "", .patientID: "", .patientName: "", .birthDate: "", .sex: "",
-    .relatedSeries: "", .studyInstances: "",
+    .studyID: "", .referringPhysician: "", .relatedSeries: "", .studyInstances: "",
   ])
 
   var uid: String { listed.studyUid }
@@ -32,17 +32,17 @@ struct PACSStudy: Sendable {
     listed.patient?.sex = match.short(.sex)
     listed.accession = match.short(.accession)
     listed.description = match.short(.studyDescription)
+    listed.time = match.short(.studyTime)
+    listed.studyID = match.short(.studyID)
+    listed.referringPhysician = match.short(.referringPhysician)
     day = Self.day(of: listed.date)
-    second = Self.second(of: match.short(.studyTime))
+    second = Self.second(of: listed.time)
     statedSeries = match.statedCount(.relatedSeries)
     statedInstances = match.statedCount(.studyInstances)
   }
 
   /// A number that changes with the listed values. It is valid only within this process.
   var fingerprint: Int { listed.encoded().hashValue }
-
-  /// The same, but it also changes with the stated counts.
-  var stamp: Int { [fingerprint, statedSeries ?? 0, statedInstances ?? 0].hashValue }
 
   static func day(of date: String) -> Int? {
     date.utf8.count == 8 ? CalendarDay(date)?.number : nil
@@ -66,15 +66,29 @@ extension ListedStudy {
   }
 }
 
+extension ListedSeries {
+  /// A query for the series of a study. It lacks the UIDs.
+  static let keys = DataSet([
+    .level: "SERIES", .seriesDescription: "", .modality: "", .seriesNumber: "", .bodyPart: "",
+    .relatedInstances: "",
+  ])
+
+  /// Takes the values of a match, without its UID.
+  init(_ match: DataSet) {
+    self.init(
+      modality: match.short(.modality), description: match.short(.seriesDescription),
+      number: match.integer(.seriesNumber).map(String.init) ?? "", bodyPart: match.short(.bodyPart))
+  }
+
+  /// Whether the series is the gateway's own answer "Similar cases", which is never stored.
+  var isAnswer: Bool {
+    description == DataSet.answerDescription && modality == "OT" && number == "9900"
+  }
+}
+
 extension DataSet {
   /// Returns the beginning of a text, because a match may be large.
   func short(_ tag: DicomTag) -> String { String(string(tag)?.prefix(200) ?? "") }
-
-  /// Whether a match of the series level is the gateway's own answer "Similar cases".
-  var isOfAnswerSeries: Bool {
-    string(.seriesDescription) == Self.answerDescription && string(.modality) == "OT"
-      && integer(.seriesNumber) == 9900
-  }
 
   /// Returns a number of related entities. Some archives state 0 if they do not count.
   func statedCount(_ tag: DicomTag) -> Int? { integer(tag).flatMap { $0 > 0 ? $0 : nil } }

@@ -1,5 +1,6 @@
 import Dicom
 import DicomNetwork
+import Messages
 
 /// The series and instances that a PACS lists for one study (docs/design/mirror.md).
 struct StudyContents: Sendable {
@@ -15,9 +16,25 @@ struct StudyContents: Sendable {
   struct Series: Sendable {
     var instances: Set<String> = []
     var stated: Int?
-    /// Whether it is the gateway's own answer "Similar cases", which is never stored.
-    var isAnswer = false
+    /// The listed values of the series, without any UID.
+    var values = ListedSeries()
+    /// The listed Instance Numbers, by the UIDs of their instances.
+    var numbers: [String: Int] = [:]
     var doubt: Doubt?
+
+    /// A number that changes with the listed instances and values, within this process.
+    var fingerprint: Int {
+      [values.encoded().hashValue, instances.hashValue, numbers.hashValue].hashValue
+    }
+
+    /// Returns the series with some of its instances, as the owner compares it.
+    func listed(as uid: String, with some: [String]) -> ListedSeries {
+      var listed = values
+      listed.seriesUid = uid
+      listed.instanceUids = some
+      listed.instanceNumbers = some.map { UInt32(exactly: numbers[$0] ?? 0) ?? 0 }
+      return listed
+    }
   }
 
   /// The series by their UIDs.
@@ -29,7 +46,7 @@ struct StudyContents: Sendable {
 
   /// The series that belong into the archive, in order.
   var stored: [(uid: String, series: Series)] {
-    series.filter { !$0.value.isAnswer }.map { (uid: $0.key, series: $0.value) }
+    series.filter { !$0.value.values.isAnswer }.map { (uid: $0.key, series: $0.value) }
       .sorted { $0.uid < $1.uid }
   }
 }
@@ -50,7 +67,7 @@ struct ContentsLister {
   private struct Entry {
     let number: Int?
     let stated: Int?
-    let isAnswer: Bool
+    let values: ListedSeries
   }
 
   private struct Answer {
@@ -94,16 +111,13 @@ struct ContentsLister {
   mutating func contents(of study: PACSStudy, after earlier: StudyContents? = nil) async throws
     -> StudyContents
   {
-    let keys = DataSet([
-      .level: "SERIES", .studyUID: study.uid, .seriesDescription: "", .modality: "",
-      .relatedInstances: "",
-    ])
+    let keys = ListedSeries.keys.with(.studyUID, study.uid)
     var contents = StudyContents()
     let all = try await list(.series, keys, stated: study.statedSeries)
     contents.doubt = all.doubt
     for (uid, entry) in all.entries.sorted(by: { $0.key < $1.key }) {
       if let known = earlier?.series[uid], known.doubt == nil, known.stated == entry.stated,
-        known.instances.count == entry.stated
+        known.instances.count == entry.stated, known.values == entry.values
       {
         contents.series[uid] = known
         continue
@@ -111,8 +125,8 @@ struct ContentsLister {
       let keys = DataSet([.level: "IMAGE", .studyUID: study.uid, .seriesUID: uid])
       let own = try await list(.image, keys, stated: entry.stated)
       contents.series[uid] = StudyContents.Series(
-        instances: Set(own.entries.keys), stated: entry.stated, isAnswer: entry.isAnswer,
-        doubt: own.doubt)
+        instances: Set(own.entries.keys), stated: entry.stated, values: entry.values,
+        numbers: own.entries.compactMapValues(\.number), doubt: own.doubt)
     }
     if let stated = study.statedInstances, stated > contents.count, contents.doubt == nil,
       contents.series.values.allSatisfy({ $0.doubt == nil })
@@ -236,7 +250,7 @@ struct ContentsLister {
       }
       answer.entries[uid] = Entry(
         number: match.integer(level.number), stated: match.statedCount(.relatedInstances),
-        isAnswer: match.isOfAnswerSeries)
+        values: level.uid == .seriesUID ? ListedSeries(match) : ListedSeries())
     }
     do {
       let status = try await link.find(query, match: take)

@@ -16,8 +16,14 @@ struct ListingHabits: Sendable {
   var widestRange = Int.max
   /// Whether it has listed a study without a Patient ID.
   var hasNamelessStudies = false
+  /// The ASCII characters that it has listed in each key, as bits.
+  var characters: [TextKey: UInt128] = [:]
+  /// Whether texts are divided only by these characters. That saves 80 questions for each division.
+  var assumesKnownCharacters = false
 
   var limit: Int? { isLongestALimit ? longest : nil }
+  /// The most objects of a joint listing. Orthanc's usual limit for instances is 100.
+  var jointObjects: Int { min(limit ?? 100, 100) - 1 }
 }
 
 /// A part of a PACS whose studies could not all be listed.
@@ -132,13 +138,16 @@ final class StudyLister {
 
   /// Lists all studies by other keys than their date. Most archives find a study without a date
   /// only in this way.
-  func sweep() async throws {
+  ///
+  /// - Parameter isThorough: whether to search by name even if each study so far has a Patient ID.
+  func sweep(isThorough: Bool) async throws {
     let undated = try await undatedByRange()
     var all = try await ask(PACSStudy.keys)
     guard mayBeCut(all) else { return }
     all.marks.formUnion(undated.marks)
     let found = try await resolve(
-      all, PACSStudy.keys, by: Divider.texts + [.date], twice: habits.hasNamelessStudies)
+      all, PACSStudy.keys, by: Divider.texts + [.date],
+      twice: isThorough || habits.hasNamelessStudies)
     if !found.isWhole { gaps.insert(ListingGap(day: nil, text: cutText)) }
   }
 
@@ -195,6 +204,9 @@ final class StudyLister {
       if answer.sample.count < Self.sampleSize { answer.sample.append(study) }
       if seen.insert(study.uid.hashValue).inserted { allowance += 20 }
       if TextKey.patientID.value(of: study).isEmpty { habits.hasNamelessStudies = true }
+      for key in TextKey.allCases {
+        habits.characters[key, default: 0] |= key.value(of: study).utf8.reduce(0) { $0 | 1 << $1 }
+      }
       take(study)
     }
     answer.failure = failure
@@ -237,6 +249,7 @@ final class StudyLister {
     var divisions = 0
     var isCut = answer.failure != nil || habits.isLongestALimit
     for (index, divider) in dividers.enumerated() {
+      if divider == .date, divisions > 0, known.count == confirmed.count { break }
       let part = try await divide(answer, keys, by: divider, Array(dividers[(index + 1)...]))
       known.formUnion(part.marks)
       if known.count > answer.count, answer.count == habits.longest {

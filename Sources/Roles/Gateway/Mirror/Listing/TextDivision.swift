@@ -55,7 +55,9 @@ struct TextDivision {
     func folded(_ text: String) -> String { matching.ignoresCase ? text.uppercased() : text }
     var frequencies: [Character: Int] = [:]
     for value in values { for one in Set(folded(value)) { frequencies[one, default: 0] += 1 } }
-    let alphabet = Set(folded(String(Self.printable))).union(frequencies.keys)
+    let known = lister.habits.assumesKnownCharacters ? lister.habits.characters[key] : nil
+    let possible = Self.printable.filter { (known ?? .max) >> ($0.asciiValue ?? 0) & 1 != 0 }
+    let alphabet = Set(folded(String(possible))).union(frequencies.keys)
     var found = Found()
     var common: [Character] = []
     for character in alphabet.subtracting(Self.special).sorted() {

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import Enrollment
 import Messages
@@ -60,6 +61,8 @@ struct Proof: Sendable {
   var interruption: String?
   /// The length at which the PACS has cut its lists of studies, or nil if it has not.
   var listLimit: Int?
+  /// The time after which each study was listed, or nil if the comparison has ended early.
+  var listedAgainAt: Timestamp?
   private(set) var objectsByCause: [Difference.Cause: Int] = [:]
   private(set) var ownAnswers = 0
   private var faults: [Entry] = []
@@ -131,6 +134,26 @@ struct Proof: Sendable {
     return faults + accepted + erased
   }
 
+  /// What no answer of the PACS can show, so that `isComplete` says nothing about it.
+  var notCompared: [String] {
+    var items = [
+      "the bytes of the PACS's files: a correction of pixels that keeps the UIDs does not show",
+      "attributes that the PACS lists as empty, and all but these: \(ListedValues.all)",
+      "what the PACS does not show to this gateway",
+      "what the PACS has got or changed after \(timeText(listedAgainAt ?? beganAt))",
+    ]
+    if let listLimit, !request.withoutUndated {
+      items.append(
+        "undated studies that no question finds, because the PACS lists only \(listLimit) at once:"
+          + " those without Patient ID and name, and those without an accession number whose"
+          + " patient has more studies than that")
+    }
+    if objectsByCause[.listedDifferently] != nil {
+      items.append("the PACS's files of a series that it lists differently, except for one")
+    }
+    return items
+  }
+
   var summary: String {
     "\(pacs.title): \(isComplete ? "complete" : "not complete"), \(total.readable.objects) of"
       + " \(total.listed.objects) objects"
@@ -199,6 +222,7 @@ struct Proof: Sendable {
       "readable": total.readable.json, "own_answers": JSONValue(ownAnswers),
       "objects_by_cause": .object(causes), "interruption": .string(interruption ?? ""),
       "list_limit": JSONValue(listLimit ?? 0), "gaps": .array(open),
+      "not_compared": JSONValue(notCompared),
       "differences": .array(entries.map(\.json)),
       "omitted_differences": JSONValue(omitted), "days": .array(days),
     ]

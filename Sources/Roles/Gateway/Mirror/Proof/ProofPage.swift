@@ -21,7 +21,7 @@ struct ProofPage {
     th, td { text-align: left; vertical-align: top; padding: .2em .8em .2em 0;
       border-bottom: 1px solid #ccc }
     .numbers :is(th, td):not(:first-child) { text-align: right; font-variant-numeric: tabular-nums }
-    td:first-child { white-space: nowrap } h2 { break-after: avoid }
+    td:first-child { white-space: nowrap } h2 { break-after: avoid } ul { margin: 0 }
     code { font-size: .85em; overflow-wrap: anywhere }
     @page { margin: 18mm } @media print { body { margin: 0; max-width: none } }
     """
@@ -49,6 +49,8 @@ struct ProofPage {
       \(facts)
       \(counts)
       \(gaps)
+      <h2>Not compared, because the PACS's answers cannot show it</h2>
+      <ul>\(proof.notCompared.map { "<li>" + escaped($0) }.joined(separator: "\n"))</ul>
       \(differences)
       \(years)
       <h2>Verification</h2>
@@ -72,7 +74,8 @@ struct ProofPage {
     let exceptions = proof.entries.isEmpty ? "" : ", except for the accepted differences below"
     return """
       <p class="verdict good"><b>Complete</b>The archive has each object that the PACS has listed \
-      for this period\(exceptions).</p>
+      for this period, with the listed values\(exceptions). The PACS's own bytes were not \
+      compared.</p>
       """
   }
 
@@ -80,14 +83,9 @@ struct ProofPage {
     let ends = [proof.request.since, proof.request.until].map { Proof.date(PACSStudy.day(of: $0)) }
     let dates = zip(["from", "until"], ends).filter { !$1.isEmpty }.map { "\($0) \($1)" }
     let undated = proof.request.withoutUndated ? "left out" : "included"
-    let search =
-      proof.listLimit.flatMap { proof.request.withoutUndated ? nil : $0 }.map {
-        "; the PACS lists \($0) studies at once, so they were sought by Patient ID, name or"
-          + " accession number"
-      } ?? ""
     let rows = [
       ["Period", dates.isEmpty ? "all dates" : dates.joined(separator: " ")],
-      ["Studies without a date", undated + search],
+      ["Studies without a date", undated],
       ["PACS", "\(proof.pacs.title) at \(proof.pacs.address)"],
       ["Archive", "cluster \(proof.gateway.cluster), site \(proof.gateway.site)"],
       ["Compared", "\(timeText(proof.beganAt)) to \(timeText(finishedAt))"],
@@ -122,7 +120,8 @@ struct ProofPage {
     if let cause = proof.interruption {
       rows.insert(["the rest", "the comparison has ended early: \(escaped(cause))"], at: 0)
     }
-    return rows.isEmpty ? "" : "<h2>Not compared</h2>" + table(["Study date", "Cause"], rows)
+    return rows.isEmpty
+      ? "" : "<h2>Parts that are left out</h2>" + table(["Study date", "Cause"], rows)
   }
 
   private var differences: String {
