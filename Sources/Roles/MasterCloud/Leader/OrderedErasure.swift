@@ -101,7 +101,8 @@ struct OrderedErasure: Sendable {
     // A restore must keep the erasure, also if an earlier attempt has committed it.
     try await log.flushJournal()
     var outcome = try await state.read { try $0.erasureTable.outcome(of: order) }
-    for slave in slaves where order.unknownShadows {
+    let isVoid = try await state.read { try $0.erasureTable.isVoid(order) }
+    for slave in slaves where order.unknownShadows && !isVoid {
       do { try await deleteUnknownShadows(on: slave) } catch {
         outcome.awaitedSlaves.append(slave.node)
       }

@@ -109,9 +109,10 @@ package struct StateBuilder: StateTable {
   ///     out, or only noted if they are void.
   ///   - audit: Pieces of the audit from after the restored time, which the state keeps too.
   ///   - keys: The cluster's keys. They give the version of the key that seals new blocks.
+  ///   - addUploads: Adds later uploads, once the state has the rows of `later`.
   package func finish(
     _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], erasures: [Erasure] = [],
-    audit: [AuditPiece] = [], keys: KeyRing
+    audit: [AuditPiece] = [], keys: KeyRing, addUploads: () throws -> Void = {}
   ) throws {
     guard try appliedIndex() == 0 else { return }
     try indexFiles()
@@ -134,6 +135,7 @@ package struct StateBuilder: StateTable {
       guard let key = fact.key, try insert(fact, key, staged) else { continue }
       try objectTable.refresh(Set(nameTable(of: key.scope).objects(below: key.id).map(\.objectID)))
     }
+    try addUploads()
     try blockTable.recordChanges(of: command)
     try erasureTable.beginRestore(with: erasures, as: command)
     try auditTable.append(audit, of: command)
@@ -268,9 +270,16 @@ package struct StateBuilder: StateTable {
     let other: Fact? = try staged.database.message(
       "SELECT fact FROM facts WHERE key = ?", [.blob(FactKey(kind: .sharing, id: key.id).encoded())]
     )
-    guard let record = fact.record, key == FactKey(kind: .object, id: record.objectID),
-      RecordRules.isPlausible(stored: record), let id = ObjectID(key.id),
+    guard key == FactKey(kind: .object, id: fact.record?.objectID ?? []),
       case .sharing(let sharing) = other?.value
+    else { return false }
+    return try insert(fact, sharing, position: position)
+  }
+
+  /// Adds an object with the places of its shadows. Returns false if its record is invalid.
+  package func insert(_ fact: ObjectFact, _ sharing: SharingFact, position: Int64) throws -> Bool {
+    guard let record = fact.record, RecordRules.isPlausible(stored: record),
+      let id = ObjectID(record.objectID)
     else { return false }
     try objectTable.insert(
       record, in: SeriesID(fact.seriesID), epoch: sharing.epoch,

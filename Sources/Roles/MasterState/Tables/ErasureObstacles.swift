@@ -6,7 +6,8 @@ import SQLite
 extension ErasureScope {
   /// Whether the order would take a held file, or something else than the officers have seen.
   func isRefused() throws -> Bool {
-    try hasChangedPatient() || hasChangedStudy()
+    if order.unknownShadows { return try !heldSites().isEmpty }
+    return try hasChangedPatient() || hasChangedStudy()
       || !holdTable(of: order.site).ids(against: order).isEmpty
   }
 
