@@ -47,18 +47,25 @@ package struct ErasureSources {
     for path in try receipts.flatMap(Self.files) {
       let signature = try? Runtime.disk.read(path + ".sig", maximumBytes: 1024)
       let text = try Runtime.disk.read(path, maximumBytes: SavedReceipt.maximumBytes)
-      guard keyStore.take(SavedReceipt(text: text, signature: signature ?? [])) else {
+      guard let count = keyStore.take(SavedReceipt(text: text, signature: signature ?? [])) else {
         throw CommandFailure(
           .badInput, "\(printable(path)) is no receipt that this cluster has signed",
           advice: "nothing was restored; name the unchanged file, and keep its .sig beside it")
+      }
+      if count == 0, !Runtime.disk.exists(path + ".orders") {
+        findings.remark(
+          "\(printable(path)) has no file .orders beside it, so its studies may return, and are"
+            + " due again")
       }
     }
   }
 
   private static func files(at path: String) throws -> [String] {
-    guard Runtime.disk.isDirectory(path) else { return [path] }
+    guard Runtime.disk.isDirectory(path) else {
+      return [path] + [path + ".orders"].filter(Runtime.disk.exists)
+    }
     return try Runtime.disk.names(in: path).sorted()
-      .filter { !$0.hasPrefix(".") && !$0.hasSuffix(".sig") && !$0.hasSuffix(".pem") }
+      .filter { !$0.hasPrefix(".") && ![".sig", ".pem", ".studies"].contains(where: $0.hasSuffix) }
       .map { "\(path)/\($0)" }
   }
 
@@ -80,7 +87,9 @@ package struct ErasureSources {
         .badInput, "erasure \(wrong) is unknown, or is older than the restored data",
         advice: "nothing was restored; choose a time before it with --before")
     }
-    let named = undoesAll ? numbers : undone
+    // The last order of a long list stands for all.
+    let ofLists = later.filter { undone.contains($0.part?.lastNumber ?? 0) }.map(\.number)
+    let named = undoesAll ? numbers : undone.union(ofLists)
     let lifted = keyStore.erasures.filter { !named.contains($0.order?.number ?? 0) }.liftedNumbers
     for order in later {
       let fate =

@@ -77,7 +77,8 @@ import Testing
     #expect(rules.contents.pendingErasures(of: order.site) == [pending])
     #expect(rules.contents.pendingErasures(of: "north").isEmpty)
     let text = ReceiptText(
-      erasure: rules.contents.state.erasures[0], contents: rules.contents, reports: NodeReports()
+      erasure: rules.contents.state.erasures[0], parts: [], contents: rules.contents,
+      reports: NodeReports()
     ).text(at: rules.now)
     #expect(text.contains("forget them:\n  the models of the campaign t\n\n"))
   }

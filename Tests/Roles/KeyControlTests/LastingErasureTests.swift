@@ -101,8 +101,10 @@ import Testing
   @Test(arguments: [true, false]) func aRestoreTakesOnlyGenuineReceipts(hasOrder: Bool) throws {
     var store = try restored()
     let order = try order(ErasureOrder(subjectIDs: [patient, study]))
-    let whole = ReceiptText(erasure: erasures[0], contents: rules.contents, reports: NodeReports())
-      .text(at: rules.now)
+    let whole = ReceiptText(
+      erasure: erasures[0], parts: [], contents: rules.contents, reports: NodeReports()
+    )
+    .text(at: rules.now)
     #expect(whole.contains("whoever has the site's id secret can test"))
     let text = hasOrder ? whole : String(SavedReceipt.readablePart(of: whole))
     let key = try rules.contents.authority(at: rules.now).key
@@ -110,7 +112,7 @@ import Testing
     let forged = Array(text.replacing("cccc", with: "cccd").utf8)
     let takesForged = store.take(SavedReceipt(text: forged, signature: signature))
     let takesGenuine = store.take(SavedReceipt(text: Array(text.utf8), signature: signature))
-    #expect(!takesForged && takesGenuine)
+    #expect(takesForged == nil && takesGenuine == 1)
     try store.keepErasures(except: [])
     let kept = try #require(store.erasures.first?.order)
     #expect((kept.number, kept.site, kept.subjectIDs) == (order.number, "main", [patient, study]))

@@ -35,9 +35,27 @@ package struct TrustCalls: Sendable {
   package func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> Reply {
+    try await deciding(during: action) { try await remote.call(method, request) }
+  }
+
+  /// Orders an erasure in the same way. Only a long list of due studies has several orders.
+  package func order(_ orders: [ErasureOrder]) async throws -> ErasureOrder {
+    try await deciding(during: "ordering the erasure") {
+      let call = try await remote.open(
+        TrustMethods.orderErasure, timeout: remote.timeouts.seconds(30 + orders.count))
+      defer { call.cancel() }
+      for order in orders.dropLast() { try await call.send(order) }
+      try await call.sendLast(orders.last ?? ErasureOrder())
+      return try await call.receiveOnly()
+    }
+  }
+
+  private func deciding<Reply>(during action: String, _ call: () async throws -> Reply)
+    async throws -> Reply
+  {
     defer { changedAt.withLock { $0 = channel.lastNode } }
     let id: DecisionID
-    do { return try await remote.call(method, request) } catch {
+    do { return try await call() } catch {
       guard let pending = (error as? RPCError)?.detail(Decision.self),
         let pendingID = DecisionID(pending.id)
       else {
@@ -53,7 +71,9 @@ package struct TrustCalls: Sendable {
       throw Self.unsigned(
         id, "has \(decision.progress)", by: "another officer runs", during: action)
     }
-    return try await remote.call(method, request, during: action)
+    do { return try await call() } catch let error as RPCError {
+      throw CommandFailure(error, during: action)
+    }
   }
 
   private static func unsigned(

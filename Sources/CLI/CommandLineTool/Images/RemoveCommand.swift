@@ -101,8 +101,7 @@ struct RemoveCommand: ClusterCommand {
     }
     var status = ExitStatus.success
     for request in requests {
-      let order = try await calls.call(
-        TrustMethods.orderErasure, request, during: "ordering the erasure")
+      let order = try await calls.order([request])
       if receipt.waits {
         output.remark("erasure \(order.number) is ordered, and continues if you interrupt this")
       }

@@ -15,9 +15,9 @@ struct RetentionCommand: ClusterCommand {
     discussion: """
       Without an option it lists the rules. A study is due when a rule fits each of its series, \
       and the longest period of all rules that fit has ended. A study with an unknown or \
-      implausible date is never due. Nothing is deleted by itself: --due lists the 1000 studies \
-      that have been due for longest, with a code, and --erase CODE orders the erasure of just \
-      that list. It takes several officers, and ends with one receipt.
+      implausible date is never due. Nothing is deleted by itself: --due lists the studies that \
+      are due, with a code, and --erase CODE orders the erasure of just that list. That is one \
+      decision of several officers, for up to 500,000 studies, and ends with one receipt.
 
       The date is counted by the masters' running time, so that a wrong clock makes nothing due. \
       After a downtime or a restore it lags, until an officer gives --today.
@@ -36,7 +36,8 @@ struct RetentionCommand: ClusterCommand {
       clock_today (if it is later), list (the code), listed, and the number of studies in each \
       state. With --erase: the studies, and a line as in 'sfmedir admin erasure'.
 
-      Exit codes: 0; 65 the list has changed; 66 there is no such rule; 75 signatures are missing.
+      Exit codes: 0; 1 a part of the list was not erased; 65 the list has changed; 66 there is no \
+      such rule; 75 signatures are missing.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -150,7 +151,7 @@ struct RetentionCommand: ClusterCommand {
       !$0.isVoid && $0.order.map { $0.dueDigest.count == 16 && code.matches($0.dueDigest) } == true
     }
     guard let found, let order = found.order else { return nil }
-    if found.stage == .hiding { return order.number }
+    if found.stage == .hiding || order.part != nil { return order.number }
     // Officers may have admitted the studies since.
     let owner = try calls.cluster.site(.imageOwner)
     let stored = try await during("applying the rules") {
@@ -167,18 +168,15 @@ struct RetentionCommand: ClusterCommand {
       output.remark("erasure \(number) has been ordered for this list already")
       return try await receipt.show(number, isNew: true, calls, output)
     }
-    // An open decision keeps its studies, even if further ones have become due since.
     let open = try await calls.list(
       TrustMethods.listDecisions, Empty(), during: "listing the decisions"
     ).first { $0.dueDigest.map(code.matches) == true && $0.erasure?.site == cluster.person.site }
-    let sheet = RetentionSheet(output: output)
-    let order = try await sheet.printErasure(
-      of: open?.erasure?.ids ?? [], listedAs: code, in: cluster)
+    let list = try await DueStudies(listedAs: code, in: open, at: cluster)
+    RetentionSheet(output: output).printErasure(of: list)
     try confirmation.ask("order this erasure", output)
     // A rule or a label may have changed while the question waited.
-    if confirmation.asks { _ = try await cluster.dueList(order.subjectIDs, listedAs: code) }
-    let ordered = try await calls.call(
-      TrustMethods.orderErasure, order, during: "ordering the erasure")
+    if confirmation.asks { _ = try await DueStudies(listedAs: code, in: open, at: cluster) }
+    let ordered = try await calls.order(list.orders)
     if receipt.waits {
       output.remark("erasure \(ordered.number) is ordered, and continues if you interrupt this")
     }

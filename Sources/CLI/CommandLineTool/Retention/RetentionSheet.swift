@@ -1,8 +1,6 @@
 import Base
 import Cases
-import ClusterClient
 import Messages
-import SiteClient
 import Terminal
 
 /// Prints the rules of retention, and what they say about studies.
@@ -26,9 +24,11 @@ struct RetentionSheet {
   /// - Parameter all: whether the answer has all studies, and not the next list to erase.
   func printSurvey(_ reply: RetentionReply, all: Bool) {
     printTable(ofRulesIn: reply, counts: true)
-    printTable(of: reply.studies)
-    let code = all || reply.studies.isEmpty ? "" : Self.digest(of: reply.studies).shortID
-    var line: JSONObject = ["list": .string(code), "listed": JSONValue(reply.studies.count)]
+    let list = all ? nil : DueStudies(reply.studies)
+    let studies = list?.studies ?? reply.studies
+    printTable(of: studies)
+    let code = studies.isEmpty ? "" : list?.digest.shortID ?? ""
+    var line: JSONObject = ["list": .string(code), "listed": JSONValue(studies.count)]
     var sums: [String] = []
     for (state, name) in RetentionState.names {
       let count = reply.counts.first { $0.state == state }?.studies ?? 0
@@ -39,26 +39,13 @@ struct RetentionSheet {
     if !reply.rules.isEmpty { output.print("studies: \(sums.joined(separator: ", "))") }
     printDate(of: reply, in: line)
     guard !code.isEmpty else { return }
-    let listed = SubjectLevel.study.text(count: reply.studies.count)
+    let listed = SubjectLevel.study.text(count: studies.count)
     output.print("to erase the \(listed) of this list: sfmedir admin retention --erase \(code)")
   }
 
-  /// Prints the studies of a list, and returns the order that erases them. Throws unless all of
-  /// them are still due, and are as they were listed.
-  ///
-  /// - Parameter ids: the studies of the list, or none for those that have been due for longest.
-  @discardableResult
-  func printErasure(of ids: [[UInt8]], listedAs code: IDPrefix, in cluster: ClusterConnection)
-    async throws -> ErasureOrder
-  {
-    let (order, studies) = try await cluster.dueList(ids, listedAs: code)
+  func printErasure(of list: DueStudies) {
     output.print("The erasure takes these studies for good, with removed and replaced copies:\n")
-    printTable(of: studies)
-    return order
-  }
-
-  fileprivate static func digest(of studies: [StudyRetention]) -> [UInt8] {
-    DueList.digest(of: studies.map(\.mark))
+    printTable(of: list.studies)
   }
 
   private func printTable(ofRulesIn reply: RetentionReply, counts: Bool) {
@@ -111,30 +98,5 @@ struct RetentionSheet {
         "the owner's clock says \(reply.clockToday), but the masters have not run that long; if"
           + " that is right, an officer confirms it with 'sfmedir admin retention --today DATE'"
       ))
-  }
-}
-
-extension ClusterConnection {
-  /// Applies the rules again to a list, and returns it with the order that erases it.
-  func dueList(_ ids: [[UInt8]], listedAs code: IDPrefix) async throws
-    -> (order: ErasureOrder, studies: [StudyRetention])
-  {
-    let owner = try site(.imageOwner)
-    let studies = try await during("applying the rules") {
-      try await owner.retention(.due(DueQuestion(studyIDs: ids))).studies
-    }
-    let order = ErasureOrder(
-      subjectIDs: studies.map(\.studyID), dueDigest: RetentionSheet.digest(of: studies))
-    if !studies.isEmpty { try await refuseHeld(order) }
-    let kept = studies.first { $0.state != .due }
-    guard kept == nil, !studies.isEmpty, code.matches(order.dueDigest) else {
-      let cause =
-        kept.map { "the study \($0.studyID.shortID) is no longer due" }
-        ?? "the studies that are due are not those of the list \(code.digits.prefix(12))"
-      throw CommandFailure(
-        .badInput, "nothing was erased: \(cause)",
-        advice: "list them again with 'sfmedir admin retention --due'", code: "LIST_CHANGED")
-    }
-    return (order, studies)
   }
 }

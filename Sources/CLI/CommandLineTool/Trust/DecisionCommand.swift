@@ -67,8 +67,8 @@ struct DecisionCommand: ClusterCommand {
       if site == calls.cluster.person.site,
         let code = decision.dueDigest.flatMap({ IDPrefix($0.hex) })
       {
-        try await RetentionSheet(output: output).printErasure(
-          of: ids, listedAs: code, in: calls.cluster)
+        let list = try await DueStudies(listedAs: code, in: decision, at: calls.cluster)
+        RetentionSheet(output: output).printErasure(of: list)
       } else if site == calls.cluster.person.site {
         try await sheet.printErasure(of: ids, in: calls.cluster)
         try await calls.cluster.refuseHeld(ErasureOrder(subjectIDs: ids))

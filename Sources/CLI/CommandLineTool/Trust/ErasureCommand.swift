@@ -32,7 +32,8 @@ struct ErasureCommand: ClusterCommand {
       JSON: for each erasure a line {"type":"erasure"} with number, site, whole_site, ids, \
       signed_by, state (hiding, purging, deleting, waiting, destroying, finished, void), erased, \
       unknown_ids, awaited, receipt, due_at_milliseconds, lifts. An order that has the number of \
-      an erasure as lifts has the admitted studies as ids.
+      an erasure as lifts has the admitted studies as ids. A list of more than 1000 due studies \
+      has no ids, but studies and spared_studies; --receipt saves the ids as FILE.studies.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -93,7 +94,7 @@ extension Erasure {
     let order = order ?? ErasureOrder()
     let outcome = outcome ?? ErasureOutcome()
     func list(_ texts: [String]) -> JSONValue { JSONValue(texts) }
-    return [
+    var line: JSONObject = [
       "type": "erasure", "number": JSONValue(order.number), "site": .string(order.site),
       "whole_site": .bool(order.wholeSite),
       "ids": list((order.subjectIDs + order.admittedStudies).map(\.hex)),
@@ -104,6 +105,11 @@ extension Erasure {
       "receipt": .string(validReceipt?.text ?? ""),
       "due_at_milliseconds": JSONValue(dueAtMilliseconds), "lifts": JSONValue(order.lifts),
     ]
+    if let part = order.part {
+      line["studies"] = JSONValue(part.studies)
+      line["spared_studies"] = JSONValue(outcome.sparedStudies)
+    }
+    return line
   }
 
   /// Says what a finished order without a receipt has done. Throws if that is not what the caller
@@ -182,13 +188,20 @@ struct ReceiptOptions: ParsableArguments, Sendable {
       return isPending && first.stage != .finished ? "\(first.state): waiting for \(awaited)" : nil
     }
     output.emit(erasure.line)
+    let spared = erasure.isVoid ? 0 : erasure.outcome?.sparedStudies ?? 0
+    if spared > 0 {
+      output.remark(
+        "not erased: \(SubjectLevel.study.text(count: spared)), because one of them has just"
+          + " changed, or is under a hold; list them again with 'sfmedir admin retention --due'")
+    }
+    let status = spared > 0 ? ExitStatus.someFailed : .success
     guard let signed = erasure.validReceipt else {
       if erasure.stage == .finished {
         try erasure.report(wantsReceipt: waits, isNew: isNew, to: output)
-        return .success
+      } else {
+        output.print("erasure \(number) is \(erasure.state); \(later)")
       }
-      output.print("erasure \(number) is \(erasure.state); \(later)")
-      return .success
+      return status
     }
     guard let authority = Certificate(der: signed.authority),
       authority.publicKey.isValid(signed.signature, for: Array(signed.text.utf8))
@@ -200,14 +213,30 @@ struct ReceiptOptions: ParsableArguments, Sendable {
     output.print(
       "Signed by the authority \(sha256(signed.authority).hex.prefix(16)); the signature is valid.")
     if let receipt {
-      for (suffix, bytes) in [
+      for (suffix, bytes) in try await attachments(of: erasure, calls) + [
         (".sig", signed.signature), (".pem", Array((authority.pem + "\n").utf8)),
         ("", Array(signed.text.utf8)),
       ] {
         try Runtime.disk.write(bytes, to: receipt + suffix, replacing: false)
       }
     }
-    return erasure.outcome?.unknownIDs.isEmpty == true ? .success : .someFailed
+    return erasure.outcome?.unknownIDs.isEmpty == true ? status : .someFailed
+  }
+
+  /// Returns the files with the studies and the orders of a long list, by their suffixes. The
+  /// cluster keeps them until the erasure is finished.
+  private func attachments(of erasure: Erasure, _ calls: TrustCalls) async throws
+    -> [(String, [UInt8])]
+  {
+    guard let part = erasure.order?.part else { return [] }
+    let parts = try await calls.list(
+      TrustMethods.listErasures, ListErasuresRequest(number: part.lastNumber, asParts: true),
+      during: "listing the erased studies")
+    guard parts.count == part.orders else { return [] }
+    let orders = parts.filter { !$0.isVoid }.compactMap(\.order).map(SavedReceipt.section)
+    return [
+      (".studies", DueList.text(ofStudiesIn: parts)), (".orders", Array(orders.joined().utf8)),
+    ]
   }
 }
 
@@ -223,6 +252,7 @@ extension ErasureCommand {
       let order = erasure.order ?? ErasureOrder()
       output.emit(erasure.line)
       var counts = SubjectCounts(of: order.subjectIDs)
+      if let part = order.part { counts.studies = part.studies }
       counts.files = erasure.outcome?.erasedFiles ?? counts.files
       let files = order.lifts == 0 ? counts.text : "lifts \(order.liftedErasure)"
       table.add([

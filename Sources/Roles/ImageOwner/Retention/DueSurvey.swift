@@ -22,10 +22,10 @@ struct DueSurvey {
   static func answer(_ question: DueQuestion, _ call: RetentionCall.Call, in draft: Draft)
     async throws
   {
-    guard question.studyIDs.count <= DueList.maximumStudies,
+    guard question.studyIDs.count <= DueList.studiesInOrder,
       question.studyIDs.allSatisfy({ Subject($0)?.level == .study })
     else {
-      throw RPCError(.invalidArgument, "a call names at most \(DueList.maximumStudies) studies")
+      throw RPCError(.invalidArgument, "a call names at most \(DueList.studiesInOrder) studies")
     }
     call.context.audit(detail: "listed what is due")
     let clock = try await RetentionClock(in: draft)
@@ -53,31 +53,21 @@ struct DueSurvey {
     // No row has this mark, so the masters list all patients.
     let everybody = UnmarkedSubjects(level: .patient, token: DateAnchor.rowType.mark(ofVersion: 0))
     var request = ReadRowsRequest(selection: .unmarked(everybody))
-    var due: [StudyRetention] = []
     repeat {
       let replies = try await owner.rows.collect(MasterCloudMethods.readRows, request, call.context)
       let patients = replies.flatMap(\.subjectIDs).compactMap { Subject($0) }
-      for part in patients.parts(of: Self.subjectsAtOnce) {
-        due += try await judge(part).filter { sendsAll || $0.state == .due }
-      }
-      if sendsAll { try await send(exchange(&due, with: [])) }
-      // A study that changes its patient meanwhile may come twice.
-      var seen: Set<[UInt8]> = []
-      due = Array(
-        due.filter { seen.insert($0.studyID).inserted }.sorted {
-          $0.keepUntil == $1.keepUntil
-            ? $0.studyID.lexicographicallyPrecedes($1.studyID) : $0.keepUntil < $1.keepUntil
-        }.prefix(DueList.maximumStudies))
+      var studies: [StudyRetention] = []
+      for part in patients.parts(of: Self.subjectsAtOnce) { studies += try await judge(part) }
+      try await send(studies, onlyDue: !sendsAll)
       let next = replies.last?.next ?? []
       request.id = request.id.lexicographicallyPrecedes(next) ? next : []
     } while !request.id.isEmpty
-    try await send(due, onlyDue: true)
   }
 
   private mutating func send(_ judged: [StudyRetention], onlyDue: Bool = false) async throws {
     var studies = judged
     let due = studies.filter { $0.state == .due }.map(\.studyID)
-    for part in due.parts(of: DueList.maximumStudies) {
+    for part in due.parts(of: DueList.studiesInOrder) {
       let blocked = try await holds(againstErasing: part)
       for at in studies.indices {
         guard let hold = blocked[studies[at].studyID] else { continue }

@@ -39,11 +39,12 @@ extension RestoredKeyStore {
     take(orders.map { Erasure(order: $0, outcome: ErasureOutcome(number: $0.number)) })
   }
 
-  /// Takes the erasure of a receipt. Returns false unless an authority of this cluster has signed.
-  package mutating func take(_ receipt: SavedReceipt) -> Bool {
-    guard let order = receipt.order(isSigned: isSigned) else { return false }
-    take(carriedOut: [order])
-    return true
+  /// Takes the orders of a receipt. Returns their number, or nil unless an authority of this
+  /// cluster has signed.
+  package mutating func take(_ receipt: SavedReceipt) -> Int? {
+    guard let orders = receipt.orders(isSigned: isSigned) else { return nil }
+    take(carriedOut: orders)
+    return orders.count
   }
 
   /// Takes the erasures of the key store that the restore is about to replace, if there is one.

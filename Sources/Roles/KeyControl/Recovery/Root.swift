@@ -27,13 +27,15 @@ extension KeyStoreContents {
   }
 
   /// Whether the change since `old` must reach the slaves in a new root. Renewed certificates and
-  /// open decisions need none.
+  /// open decisions need none. Nor does each step of each order of a long list, because slaves keep
+  /// replaced roots, and a restored key store only repeats the step.
   func needsRoot(after old: KeyStoreContents) -> Bool {
     func lasting(_ all: KeyStoreState) -> KeyStoreState {
       KeyStoreState(
         authorities: all.authorities, keys: all.keys, grants: all.grants,
         members: all.members.map { MemberRecord(keyDigest: $0.keyDigest, address: $0.address) },
-        revocations: all.revocations, voters: all.voters, erasures: all.erasures,
+        revocations: all.revocations, voters: all.voters,
+        erasures: all.erasures.map { $0.isEarlierPart ? Erasure(order: $0.order) : $0 },
         officersNeeded: all.officersNeeded, certificateDays: all.certificateDays,
         codeSpaces: all.codeSpaces, format: all.format)
     }

@@ -8,7 +8,7 @@ package struct SavedReceipt: Sendable {
   /// The heading of the lines with the encoded order.
   static let orderHeading = "The signed order, for 'sfmedir restore --receipt':"
   static let title = "SFMedIR erasure receipt "
-  package static let maximumBytes = 4 << 20
+  package static let maximumBytes = 32 << 20
 
   private let text: [UInt8]
   private let signature: [UInt8]
@@ -20,9 +20,13 @@ package struct SavedReceipt: Sendable {
     self.signature = signature
   }
 
-  static func lines(of order: ErasureOrder) -> [String] {
+  /// Returns the part of a receipt that has an encoded order.
+  package static func section(of order: ErasureOrder) -> String {
     let bytes = order.encoded()
-    return stride(from: 0, to: bytes.count, by: 36).map { Array(bytes[$0...].prefix(36)).hex }
+    let lines = stride(from: 0, to: bytes.count, by: 36).map {
+      "  \(Array(bytes[$0...].prefix(36)).hex)\n"
+    }
+    return "\n\(orderHeading)\n" + lines.joined()
   }
 
   /// Returns the text of a receipt without the encoded order, which tells a reader nothing.
@@ -30,19 +34,22 @@ package struct SavedReceipt: Sendable {
     text[..<(text.firstRange(of: "\n" + orderHeading)?.lowerBound ?? text.endIndex)]
   }
 
-  /// Returns the receipt's order, or nil unless `isSigned` confirms the order or the whole text.
-  func order(isSigned: (_ bytes: [UInt8], _ signature: [UInt8]) -> Bool) -> ErasureOrder? {
+  /// Returns the receipt's orders, or nil unless `isSigned` confirms each order or the whole text.
+  /// The receipt of a long list has none, because they are in a file of their own.
+  func orders(isSigned: (_ bytes: [UInt8], _ signature: [UInt8]) -> Bool) -> [ErasureOrder]? {
     let lines = String(decoding: text, as: UTF8.self).split(whereSeparator: \.isNewline)
-    func items(after isHeading: (Substring) -> Bool) -> [[Substring]] {
-      lines.drop { !isHeading($0) }.dropFirst().prefix { $0.hasPrefix("  ") }
+    func items(after place: Int?) -> [[Substring]] {
+      lines.dropFirst(place.map { $0 + 1 } ?? lines.count).prefix { $0.hasPrefix("  ") }
         .map { $0.split(separator: " ") }
     }
-    if case let encoded = items(after: { $0 == Self.orderHeading }), !encoded.isEmpty {
-      guard let bytes = [UInt8](hex: encoded.joined().joined()),
+    var orders: [ErasureOrder] = []
+    for place in lines.indices where lines[place] == Self.orderHeading {
+      guard let bytes = [UInt8](hex: items(after: place).joined().joined()),
         let order = try? ErasureOrder(decoding: bytes), isSigned(order.signedBytes, order.signature)
       else { return nil }
-      return order
+      orders.append(order)
     }
+    if !orders.isEmpty { return orders }
     // The first release wrote receipts without their orders.
     func value(_ start: String) -> String? {
       lines.first { $0.hasPrefix(start) }.map {
@@ -52,11 +59,14 @@ package struct SavedReceipt: Sendable {
     guard isSigned(text, signature), let number = value(Self.title).flatMap({ UInt64($0) }),
       let site = value("Site:")
     else { return nil }
-    let erased = items { $0.hasPrefix("Erased,") }
-    return ErasureOrder(
-      number: number, site: site,
-      subjectIDs: erased.filter { $0.count == 2 }.compactMap { [UInt8](hex: String($0[1])) },
-      wholeSite: erased.contains { $0.starts(with: ["all", "files"]) },
-      orderedAtMilliseconds: number, signers: value("Signed by:") ?? "")
+    if value("Reason:") != nil { return [] }
+    let erased = items(after: lines.firstIndex { $0.hasPrefix("Erased,") })
+    return [
+      ErasureOrder(
+        number: number, site: site,
+        subjectIDs: erased.filter { $0.count == 2 }.compactMap { [UInt8](hex: String($0[1])) },
+        wholeSite: erased.contains { $0.starts(with: ["all", "files"]) },
+        orderedAtMilliseconds: number, signers: value("Signed by:") ?? "")
+    ]
   }
 }

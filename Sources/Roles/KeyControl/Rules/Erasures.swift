@@ -27,19 +27,27 @@ extension KeyStoreContents {
       throw RPCError(
         .resourceExhausted, "\(Self.maximumOpenErasures) erasures of this site are not finished")
     }
-    let lists = state.erasures.count { $0.isOfList && $0.stage != .finished }
-    guard lists < Self.maximumOpenLists || request.dueDigest.isEmpty else {
+    let ofLists = state.erasures.filter { $0.isOfList && $0.stage != .finished }
+    let lists = ofLists.count { !$0.isEarlierPart }
+    guard
+      lists < Self.maximumOpenLists && ofLists.count < DueList.maximumOrders
+        || request.dueDigest.isEmpty
+    else {
       throw RPCError(
         .resourceExhausted,
-        "\(lists) erasures of due lists are not finished; 'sfmedir admin erasure' says when")
+        "at most \(Self.maximumOpenLists) due lists with \(DueList.maximumStudies) studies may be"
+          + " unfinished; 'sfmedir admin erasure' says when the earlier ones end")
     }
     if request.lifts != 0 { try checkLifting(by: request) }
     var order = request
-    // The time keeps numbers unique even if an older copy of the store is restored.
-    order.number = max(now.milliseconds, (state.erasures.last?.order?.number ?? 0) + 1)
+    order.number = nextOrderNumber(at: now)
     order.orderedAtMilliseconds = now.milliseconds
     order.signers = decision.signers
     order.signature = try authority(at: now).key.signature(for: order.signedBytes)
+    if order.unknownShadows, let site = state.heldSites.first {
+      throw RPCError(
+        .underHold, "the site '\(site)' has a legal hold, and nobody knows whose these shadows are")
+    }
     if order.wholeSite {
       guard !state.heldSites.contains(order.site) else {
         throw RPCError(.underHold, "the site '\(order.site)' has a legal hold")
@@ -53,6 +61,11 @@ extension KeyStoreContents {
     state.erasures.append(Erasure(order: order, decision: decision))
     dropOldReceipts()
     return order
+  }
+
+  /// The time keeps numbers unique even if an older copy of the store is restored.
+  func nextOrderNumber(at now: Timestamp) -> UInt64 {
+    max(now.milliseconds, (state.erasures.last?.order?.number ?? 0) + 1)
   }
 
   mutating func eraseSite(of order: ErasureOrder, keys: [KnownKey], at now: Timestamp) throws {
@@ -72,6 +85,10 @@ extension KeyStoreContents {
     guard let outcome = found.outcome, found.stage != .hiding else {
       throw RPCError(.failedPrecondition, "the masters are still erasing; try again")
     }
+    guard found.order?.part == nil || !request.liftsWhole else {
+      throw RPCError(
+        .failedPrecondition, "this erasure is of a long list; name studies with --study")
+    }
     guard outcome.keepsTombstones || !request.liftsWhole else {
       throw RPCError(
         .failedPrecondition,
@@ -86,7 +103,9 @@ extension KeyStoreContents {
   /// An old due list goes as a whole. The masters and its receipt have the order, and if a restore
   /// from older copies returns its studies, they are only due again.
   private mutating func dropOldReceipts() {
-    let lists = state.erasures.filter { $0.isOfList && $0.stage == .finished }
+    let lists = state.erasures.filter {
+      $0.isOfList && ($0.order?.part == nil ? $0.stage : $0.listOutcome?.stage) == .finished
+    }
     let old = Set(lists.dropLast(Self.keptLists).map(\.order?.number))
     state.erasures.removeAll { old.contains($0.order?.number) }
     let whole = state.erasures.indices.filter {
@@ -227,16 +246,27 @@ extension KeyStoreContents {
         erasure.dueAtMilliseconds = max(erasure.dueAtMilliseconds, end.milliseconds)
       }
       erasure.stage.rawValue += 1
-      let text = ReceiptText(erasure: erasure, contents: self, reports: reports).text(at: now)
-      let authority = try authority(at: now)
-      erasure.receipt = Receipt(
-        text: text, signature: authority.key.signature(for: Array(text.utf8)),
-        authority: authority.certificate.der)
+      if erasure.order?.part == nil {
+        erasure.receipt = try receipt(for: erasure, reports, at: now)
+        signed.append(erasure)
+      }
       state.erasures[place] = erasure
-      signed.append(erasure)
     }
+    signed += try signListReceipts(reports, at: now)
     if !signed.isEmpty { dropOldReceipts() }
     return signed
+  }
+
+  /// - Parameter parts: the erasures of which `erasure` is joined, if it is of a long list.
+  func receipt(
+    for erasure: Erasure, in parts: [Erasure] = [], _ reports: NodeReports, at now: Timestamp
+  ) throws -> Receipt {
+    let text = ReceiptText(erasure: erasure, parts: parts, contents: self, reports: reports)
+      .text(at: now)
+    let authority = try authority(at: now)
+    return Receipt(
+      text: text, signature: authority.key.signature(for: Array(text.utf8)),
+      authority: authority.certificate.der)
   }
 }
 
@@ -253,7 +283,7 @@ extension Erasure {
         erasedFiles: $0.erasedFiles, unknownIDs: $0.unknownIDs, isRefused: $0.isRefused,
         keepsTombstones: $0.keepsTombstones)
     }
-    return Erasure(order: order, outcome: short, stage: stage)
+    return Erasure(order: order, outcome: short, stage: stage, listOutcome: listOutcome)
   }
 
   /// The erasure as one that has no effect.

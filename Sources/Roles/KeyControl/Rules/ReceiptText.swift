@@ -6,6 +6,8 @@ import RPC
 /// The text of a receipt: what an erasure has reached, and what it has not.
 struct ReceiptText {
   let erasure: Erasure
+  /// The erasures of which `erasure` is joined, if it is of a long list.
+  let parts: [Erasure]
   let contents: KeyStoreContents
   let reports: NodeReports
 
@@ -29,12 +31,13 @@ struct ReceiptText {
     func add(_ title: String, _ items: [String]) {
       if !items.isEmpty { lines += ["", title] + items.map { "  " + $0 } }
     }
-    let erased = order.subjectIDs.filter { !outcome.unknownIDs.contains($0) }
     let count = SubjectLevel.file.text(count: outcome.erasedFiles)
-    add(
-      "Erased, with removed and replaced copies (\(count)):",
-      order.wholeSite
-        ? ["all files and keys of the site \(order.site)"] : erased.map(ErasureOrder.text(of:)))
+    add("Erased, with removed and replaced copies (\(count)):", erased)
+    if outcome.sparedStudies > 0 {
+      add(
+        "NOT erased, because a study of the same order had changed or was under a hold:",
+        [SubjectLevel.study.text(count: outcome.sparedStudies)])
+    }
     if order.unknownShadows { add("Deleted:", ["all shadows that no object has"]) }
     add("Not stored at this site, or erased earlier:", outcome.unknownIDs.map(\.hex))
     let nodes = reports.purgingNodes(contents)
@@ -56,8 +59,21 @@ struct ReceiptText {
     let remarks = purged.flatMap { node in reports.remarks(of: node).map { "\(node) says: \($0)" } }
     add(
       "Not reached:", leftovers + disks(besides: isFinished ? purged : nodes) + remarks.prefix(500))
-    if !order.unknownShadows { add(SavedReceipt.orderHeading, SavedReceipt.lines(of: order)) }
-    return lines.joined(separator: "\n") + "\n"
+    let hasOrder = !order.unknownShadows && parts.isEmpty
+    return lines.joined(separator: "\n") + "\n" + (hasOrder ? SavedReceipt.section(of: order) : "")
+  }
+
+  private var erased: [String] {
+    if order.wholeSite { return ["all files and keys of the site \(order.site)"] }
+    guard let part = order.part else {
+      return order.subjectIDs.filter { !outcome.unknownIDs.contains($0) }
+        .map(ErasureOrder.text(of:))
+    }
+    return [
+      SubjectLevel.study.text(count: part.studies - outcome.sparedStudies)
+        + ", whose ids are in a file with this SHA-256:",
+      sha256(DueList.text(ofStudiesIn: parts)).hex,
+    ]
   }
 
   private var learners: [String] {

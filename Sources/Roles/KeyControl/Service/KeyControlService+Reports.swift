@@ -11,29 +11,58 @@ extension KeyControlService {
   func registerReportMethods(on router: inout Router) {
     router.unary(TrustMethods.report) { [self] in try await report($0, $1) }
     router.unary(TrustMethods.progress) { [self] _, context in progress(for: context.identity) }
-    router.unary(TrustMethods.orderErasure) { [self] in try await orderErasure($0, $1) }
-    router.streaming(TrustMethods.listErasures) { [self] call in
-      let number = try await call.receiveMessage().number
-      let contents = store.contents
-      let reports = reports
-      if contents.state.isStandby, number > contents.state.erasures.last?.order?.number ?? 0 {
-        throw RPCError(.standbyBehind, "only a standby answers, and it lacks the erasure \(number)")
-      }
-      // Restored masters ask which erasures they lack.
-      let isMaster = call.context.identity.role == .master
-      for var erasure in contents.state.erasures
-      where [0, erasure.order?.number].contains(number)
-        && [Identity.mainSite, erasure.order?.site].contains(call.context.identity.site)
-      {
-        if !isMaster {
-          let own = audit.holdsExpiry ? [configuration.common.node] : []
-          erasure.awaited =
-            reports.awaitedAcknowledgement(for: erasure, contents, own: own)
-            + reports.awaited(for: erasure, contents)
+    router.streaming(TrustMethods.orderErasure) { [self] call in
+      var requests = [try await call.receiveMessage()]
+      while case .message(let next) = try await call.receive() {
+        // An order of a list has 18 bytes for each study.
+        guard requests.count < DueList.maximumOrders,
+          next.encodedByteCount < 20 * DueList.studiesInOrder
+        else {
+          throw RPCError(.invalidArgument, "a list has at most \(DueList.maximumStudies) studies")
         }
-        try await call.send(isMaster ? erasure.abridged : erasure)
+        requests.append(next)
+      }
+      try await call.send(
+        requests.count == 1
+          ? orderErasure(requests[0], call.context) : orderList(requests, call.context))
+    }
+    router.streaming(TrustMethods.listErasures) { [self] call in
+      let request = try await call.receiveMessage()
+      for erasure in try erasures(request, for: call.context.identity) {
+        try await call.send(erasure)
       }
     }
+  }
+
+  private func erasures(_ request: ListErasuresRequest, for caller: Identity) throws -> [Erasure] {
+    let number = request.number
+    let contents = store.contents
+    let reports = reports
+    if contents.state.isStandby, number > contents.state.erasures.last?.order?.number ?? 0 {
+      throw RPCError(.standbyBehind, "only a standby answers, and it lacks the erasure \(number)")
+    }
+    let found = contents.state.erasures.filter {
+      [0, $0.order?.part?.lastNumber ?? $0.order?.number].contains(number)
+        && [Identity.mainSite, $0.order?.site].contains(caller.site)
+    }
+    // Restored masters ask which erasures they lack.
+    if caller.role == .master || request.asParts { return found.map(\.abridged) }
+    let own = audit.holdsExpiry ? [configuration.common.node] : []
+    func awaited(by erasure: Erasure) -> [String] {
+      reports.awaitedAcknowledgement(for: erasure, contents, own: own)
+        + reports.awaited(for: erasure, contents)
+    }
+    var shown = found.filter { $0.order?.part == nil }
+    for at in shown.indices { shown[at].awaited = awaited(by: shown[at]) }
+    for parts in found.lists {
+      var whole = Erasure(joining: parts)
+      let slowest = parts.filter { $0.stage == whole.stage }
+      if whole.stage != .finished {
+        whole.awaited = ["\(slowest.count) of \(parts.count) orders"] + awaited(by: slowest[0])
+      }
+      shown.append(whole)
+    }
+    return shown.sorted { $0.order?.number ?? 0 < $1.order?.number ?? 0 }
   }
 
   private func progress(for caller: Identity) -> ProgressReply {
@@ -47,7 +76,8 @@ extension KeyControlService {
       }
       return ProgressReply(nodes: nodes, highestLevel: ClusterLevel.highest)
     }
-    var erasures = contents.state.erasures.filter { $0.stage != .finished }.compactMap(\.order)
+    var erasures = contents.state.erasures.filter { $0.stage != .finished && !$0.isEarlierPart }
+      .compactMap(\.order)
     if Set(caller.roles).isDisjoint(with: [.operator, .officer, .auditor]) {
       reply = ProgressReply(nodes: reply.nodes.filter { Identity.site(of: $0.node) == caller.site })
       erasures.removeAll { $0.site != caller.site }
@@ -191,13 +221,25 @@ extension KeyControlService {
     context.audit(files: order.subjectIDs + order.admittedStudies)
     if order.lifts != 0 { context.audit(detail: "lifts erasure \(order.lifts)") }
     if let same = checked.runningOrder(among: state.erasures) { return same }
-    // The keys go at once, so the list of held sites must be current.
-    let mayBeHeld = order.wholeSite && state.format >= 2 && reports.leader == nil
+    // The keys and the shadows go at once, so the list of held sites must be current.
+    let mayBeHeld =
+      (order.wholeSite || order.unknownShadows) && state.format >= 2 && reports.leader == nil
     return try await decide(Proposal(statement: checked.statement, site: order.site), context) {
       guard !mayBeHeld || !$1.isComplete else {
         throw RPCError(.unavailable, "no leading master says whether the site has a legal hold")
       }
       return try $0.order(order, $1, at: $2)
+    }
+  }
+
+  private func orderList(_ requests: [ErasureOrder], _ context: CallContext) async throws
+    -> ErasureOrder
+  {
+    let state = store.contents.state
+    let list = try LongListRequest(requests, of: context.identity, format: state.format)
+    if let same = list.runningOrder(among: state.erasures) { return same }
+    return try await decide(Proposal(statement: list.statement, site: list.site), context) {
+      try $0.order(list, $1, at: $2)
     }
   }
 }
