@@ -57,6 +57,11 @@ import Testing
     #expect(isInDoubt(end(part(born: born))))
   }
 
+  @Test func anAgeShowsThatTheClockOfADeviceWasBehind() {
+    #expect(isInDoubt(end(part(age: "065Y"))))
+    for age in ["051Y", "999Y"] { #expect(end(part(age: age)) == end(part())) }
+  }
+
   @Test func theBirthDateOfAFormerPatientIsNoEvidence() {
     var moved = part()
     moved.namesFormerPatient = true

@@ -89,6 +89,11 @@ public struct RetentionPeriod: Equatable, Sendable {
     var birth = plausible(own + study.birthDates).filter { !placeholderBirths.contains($0) }.max()
     guard birth ?? 0 <= day else { return .inDoubt("its date is before the patient's birth") }
     if let known = birth {
+      // The age comes from the worklist, and the date from the clock of the device.
+      let ages = study.parts.filter { !$0.namesFormerPatient }.map(\.dicom.age).compactMap(years)
+      guard ages.allSatisfy({ $0 > 120 || known + ($0 - 1) * year <= day }) else {
+        return .inDoubt("its date is too early for the age that it states")
+      }
       let others = plausible(
         study.birthDates + study.possibleBirthDates + study.parts.map(\.dicom.birthDate))
       // An age counts only if it contradicts the birth date.
