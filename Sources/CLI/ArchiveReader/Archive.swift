@@ -115,7 +115,8 @@ package final class Archive {
     try part == nil
       ? builder.finish(
         staged, as: origin, keeping: end.decisions.rows(for: builder, keys: keys, findings),
-        erasures: erasures, audit: audit, keys: keys)
+        erasures: erasures, audit: audit, keys: keys
+      ) { try restoreHeldUploads(after: end, in: builder) }
       : builder.indexFiles()
     if case let count = try builder.unusableFacts(), count > 0 {
       findings.report(
@@ -128,6 +129,15 @@ package final class Archive {
       slaves: builder.slaveTable.roster().inUse.count, copies: Int(origin.copies),
       since: builder.lastRetirement())
     return builder.machine
+  }
+
+  private func restoreHeldUploads(after end: JournalReader.End, in builder: StateBuilder) throws {
+    for site in try builder.heldSites() where !end.laterBlocks.isEmpty {
+      try HeldUploads(site: site, state: builder, keys: keys, findings: findings) { [self] in
+        try reader.forEachFact(in: end.laterBlocks, keys: keys, $0)
+      }.restore()
+    }
+    try end.decisions.reportEmptyHolds(in: builder, findings)
   }
 
   /// Gives ``keyStore`` all later erasures, for a restore that builds no state.

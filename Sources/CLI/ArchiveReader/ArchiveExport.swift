@@ -26,6 +26,7 @@ package final class ArchiveExport {
   private var listedIDs: Set<FileID> = []
   private var listedFiles: [FileEntry] = []
   private var patients = PatientTable()
+  private var retention = RetentionTables()
   private var leftovers = LeftoverFiles()
 
   /// Exports each site of the archive to its own subfolder of `folder`.
@@ -69,6 +70,7 @@ package final class ArchiveExport {
         lists.append(list)
       }
     }
+    retention = try holdsAndRules()
     listedIDs = Set(lists.flatMap(\.entries).compactMap { FileID($0.fileID) })
     try append(ExportManifest().bytes, to: ExportManifest.fileName)
     for (name, bytes) in SiteTables([], objections: objections, lists: []).texts {
@@ -84,10 +86,27 @@ package final class ArchiveExport {
       to: SiteTables.listFile)
     try append(SiteTables.text(of: patients.cells), to: PatientTable.fileName)
     if let key = naming?.idKey { try KeptOutTable.write(keptOut(key: key), to: folder) }
+    try retention.write(to: folder)
     // The manifest comes last, and so shows that the export is complete.
     for name in tables.keys.sorted(by: { $1 == ExportManifest.fileName && $0 != $1 }) {
       try tables[name]?.commit()
     }
+  }
+
+  private func holdsAndRules() throws -> RetentionTables {
+    var holds: [LegalHold] = []
+    var rules: [RetentionRule] = []
+    let cipher = RowCipher(site: site, keys: walk.archive.keys)
+    for name in try walk.state.typedRowIndex(of: site).names(.lasting) {
+      guard let sealed = try walk.state.rowTable(of: site).present(name) else { continue }
+      let row = try? cipher.open(sealed)
+      if sealed.facts?.type == LegalHold.rowType.number {
+        holds.append(row?.value() ?? LegalHold(unreadable: name.id))
+      } else if sealed.facts?.type == RetentionRule.rowType.number {
+        rules.append(row?.value() ?? RetentionRule(unreadable: name.id))
+      }
+    }
+    return RetentionTables(holds: holds, rules: rules)
   }
 
   private func keptOut(key: [UInt8]) throws -> [KeptOut] {
@@ -146,6 +165,7 @@ package final class ArchiveExport {
     listedFiles += written.filter { FileID($0.fileID).map(listedIDs.contains) == true }
     try await written.completeReports { try walk.text(ofReport: $0, at: site) }
     patients.add(written)
+    try retention.add(written) { [walk, site] in try walk.state.holdTable(of: site).ids(under: $0) }
     let own = SiteTables(
       written, objections: written.contains(where: \.withheld) ? objections : [], lists: [])
     try append(Array(manifest.bytes[headingBytes...]), to: ExportManifest.fileName)

@@ -16,6 +16,8 @@ struct JournalReader {
     var decisions: LaterDecisions
     /// The pieces of the audit in the blocks after this end, the newest first.
     var audit: [AuditPiece]
+    /// The authentic blocks that have arrived after the time limit, the oldest first.
+    var laterBlocks: [BlockName]
   }
 
   let index: RecordIndex
@@ -140,6 +142,7 @@ struct JournalReader {
       if !hasArrived {
         skipped.kept.formUnion(block.manifest)
         skipped.addAudit(in: block)
+        skipped.laterBlocks.append(name)
         skipped.laterFormat = max(skipped.laterFormat, block.format)
       } else if isDeleted {
         skipped.firstDeleted = (block.previous, dates)
@@ -188,7 +191,8 @@ struct JournalReader {
     origin.format = block.format
     return End(
       origin: origin, arrival: dates.arrival ?? Timestamp(milliseconds: block.atMilliseconds),
-      decisions: skipped.decisions, audit: skipped.audit)
+      decisions: skipped.decisions, audit: skipped.audit,
+      laterBlocks: skipped.laterBlocks.reversed())
   }
 
   private func reportDeletion(of block: BlockDates) {
@@ -254,6 +258,20 @@ struct JournalReader {
     reportIfLater(format: format, of: "blocks of the journal", mayLose: "their facts")
   }
 
+  /// Calls `body` for each fact with a value in these blocks.
+  func forEachFact(in blocks: [BlockName], keys: KeyRing, _ body: (Fact, FactKey) throws -> Void)
+    throws
+  {
+    for name in blocks {
+      try Task.checkCancellation()
+      findings.progress.show("looking for later uploads under a legal hold: block \(name.sequence)")
+      let block = try index.open(name) { BlockCipher.open($0, keys: keys) }?.value
+      for fact in block?.facts ?? [] where fact.value != nil {
+        try body(fact, fact.key ?? FactKey())
+      }
+    }
+  }
+
   private func predecessor(ofMissing name: BlockName) throws -> BlockName? {
     var candidate = name
     while let earlier = try index.name(before: candidate), !earlier.isRoot {
@@ -278,6 +296,7 @@ private struct SkippedBlocks {
   var firstDeleted: (previous: [UInt8], dates: BlockDates)?
   var decisions = LaterDecisions()
   var audit: [AuditPiece] = []
+  var laterBlocks: [BlockName] = []
 
   /// Keeps the new pieces of the audit. A checkpoint's parts only repeat pieces.
   mutating func addAudit(in block: JournalBlock) {

@@ -25,7 +25,7 @@ extension LaterDecisions {
         let tokens = hold.facts?.tokens ?? []
         let missing = Set(tokens.flatMap { studiesByToken[$0] ?? [] })
           .filter { !tokens.contains(Holds.token(for: $0)) }.inOrder
-        facts += extend(hold, by: missing, at: site, keys: keys, findings)
+        facts += hold.extended(by: missing, at: site, keys: keys, findings)
       }
     }
     return facts
@@ -48,33 +48,43 @@ extension LaterDecisions {
         continue
       }
       holds = holds.filter { $0.id != row.id } + [row]
-      let isStored =
-        try own.parent.isEmpty
-        || !state.nameTable(of: site).matches(of: own.parent, samples: true).isEmpty
-      findings.remark(
-        "the later legal hold \(row.id.shortID) at the site \(site) stays in force"
-          + (isStored ? "" : ", but the restored data lack its subject \(own.parent.shortID)"))
+      findings.remark("the later legal hold \(row.id.shortID) at the site \(site) stays in force")
     }
     return holds
   }
 
-  private func extend(
-    _ hold: SealedRow, by studies: [[UInt8]], at site: String, keys: KeyRing, _ findings: Findings
-  ) -> [Fact] {
+  /// Reports the later holds whose subjects no source has.
+  func reportEmptyHolds(in state: StateBuilder, _ findings: Findings) throws {
+    for fact in objections {
+      guard let site = fact.key?.scope, case .row(let stated) = fact.value, let row = stated.row,
+        let own = row.facts, own.effect == .hold, !own.parent.isEmpty,
+        try state.nameTable(of: site).matches(of: own.parent, samples: true).isEmpty
+      else { continue }
+      findings.remark(
+        "the sources lack the subject \(own.parent.shortID) of the legal hold \(row.id.shortID)")
+    }
+  }
+}
+
+extension SealedRow {
+  /// Returns the next version of this hold, which also covers the studies.
+  func extended(by studies: [[UInt8]], at site: String, keys: KeyRing, _ findings: Findings)
+    -> [Fact]
+  {
     if studies.isEmpty { return [] }
     let cipher = RowCipher(site: site, keys: keys)
     let problem = "hold the studies \(studies.map(\.hex).joined(separator: ", ")) again"
     do {
-      var row = try cipher.open(hold).next(by: PlainRow.Command(.retain, by: "restore"))
+      var row = try cipher.open(self).next(by: PlainRow.Command(.retain, by: "restore"))
       row.facts.tokens = (row.facts.tokens + studies.map(Holds.token)).inOrder
       guard row.facts.tokens.count <= RowLimits.tokens else {
-        findings.report("\(problem): the hold \(hold.id.shortID) has no room for them")
+        findings.report("\(problem): the hold \(id.shortID) has no room for them")
         return []
       }
       let time = row.content.writtenAtMilliseconds
       return try cipher.commit(of: [row]).rows.map {
         Fact(
-          key: Self.key(of: $0, at: site),
+          key: LaterDecisions.key(of: $0, at: site),
           value: .row(RowFact(row: $0, writtenAtMilliseconds: time)))
       }
     } catch {

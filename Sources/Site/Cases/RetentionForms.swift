@@ -5,6 +5,12 @@ import RPC
 extension LegalHold {
   /// The most bytes of a reason.
   package static let reasonBytes = 200
+  package static let maximumPatientIDs = 32
+
+  /// Stands for a hold whose row does not open.
+  package init(unreadable id: [UInt8]) {
+    self.init(id: id, reason: "the reason cannot be read", placedBy: "an officer")
+  }
 
   /// The hold in one phrase, such as "legal hold 3f2a9c0d41be of eva (claim 26/114)".
   package var text: String { "legal hold \(id.shortID) of \(placedBy) (\(reason))" }
@@ -15,6 +21,21 @@ extension LegalHold {
       "placed_by": .string(placedBy),
       "placed_at": .string(timeText(milliseconds: placedAtMilliseconds)),
     ]
+  }
+
+  /// Returns a hold of another cluster in its stored form. Throws if it cannot be one.
+  package func checked() throws(RPCError) -> LegalHold {
+    guard id.count == 16, let person = line(placedBy, bytes: 1...200),
+      patientIDs.count <= Self.maximumPatientIDs,
+      patientIDs.allSatisfy({ $0.utf8.count <= Self.reasonBytes })
+    else {
+      throw RPCError(
+        .invalidArgument,
+        "a hold has an id, an officer, and at most \(Self.maximumPatientIDs) short Patient IDs")
+    }
+    return LegalHold(
+      id: id, reason: try Self.reason(from: reason), placedBy: person,
+      placedAtMilliseconds: placedAtMilliseconds, patientIDs: patientIDs)
   }
 
   /// Returns a typed reason in its stored form. Throws if it cannot be one.
@@ -41,6 +62,9 @@ extension RetentionRule {
   /// The most rules of a site.
   package static let maximumCount = 100
   private static let longestYears: UInt32 = 150
+
+  /// Stands for a rule that cannot be read, and keeps everything.
+  package init(unreadable id: [UInt8]) { self.init(name: "unreadable \(id.shortID)") }
 
   /// Returns the rule in its stored form. Throws if it cannot be applied.
   package func checked() throws(RPCError) -> RetentionRule {
@@ -128,6 +152,19 @@ extension Decision {
   package var dueDigest: [UInt8]? {
     guard erasure != nil, let start = statement.firstRange(of: " (due, list ") else { return nil }
     return [UInt8](hex: String(statement[start.upperBound...].dropLast()))
+  }
+
+  /// The limits of the long list that the decision erases, or nil if it names its studies.
+  package var listLimits: ListPart? {
+    func word(after start: String) -> String? {
+      statement.firstRange(of: start).map {
+        String(statement[$0.upperBound...].prefix { $0 != " " })
+      }
+    }
+    guard dueDigest != nil, let kept = word(after: " kept until "),
+      let stored = word(after: " stored until ")
+    else { return nil }
+    return ListPart(keptUntil: kept, storedUntil: stored)
   }
 }
 

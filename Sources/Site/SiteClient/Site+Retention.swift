@@ -20,6 +20,17 @@ extension Site {
     return whole
   }
 
+  /// Returns the ids of the holds over each of these studies that has some. Only admins may ask.
+  package func holdIDs(over studies: [[UInt8]]) async throws -> [[UInt8]: [[UInt8]]] {
+    var found: [[UInt8]: [[UInt8]]] = [:]
+    for part in Array(Set(studies).subtracting([[]])).calls() {
+      for one in try await retention(.exportHolds(HoldExport(studyIDs: part))).covered {
+        found[one.name] = one.holdIDs
+      }
+    }
+    return found
+  }
+
   /// Returns what the site has stored in the last 12 months.
   package func growth() async throws -> GrowthReply {
     try await call(ImageUserMethods.getGrowth, Empty(), seconds: 5)

@@ -159,6 +159,29 @@ extension OwnerFixture {
     #expect(try await areHeld(unknown, bernd) == [true, false])
   }
 
+  @Test func anImportedHoldCoversItsPatientsAndStudiesOnceAndStaysReleased() async throws {
+    func ask(_ act: RetentionRequest.Act, as role: Role) async throws -> [LegalHold] {
+      try await fixture.called(by: [.uploader, role], "tom").client
+        .replies(ImageOwnerMethods.retention, RetentionRequest(act: act)).flatMap(\.holds)
+    }
+    let file = slice(1, [.patientID: "200"]).file()
+    let single = try await fixture.store(all: [file])[0]
+    let hold = LegalHold(
+      id: .init(repeating: 7, count: 16), reason: "claim 7", placedBy: "eva", patientIDs: ["300"])
+    let act = RetentionRequest.Act.importHold(.init(hold: hold, studyFiles: [sha256(file)]))
+    #expect(await refusalOf { _ = try await ask(act, as: .reader) }?.code == .permissionDenied)
+    for _ in 1...2 { _ = try await ask(act, as: .admin) }
+    let later = try await fixture.study(5, of: [.patientID: "300"])
+    let free = try await fixture.study(6, of: [.patientID: "200"])
+    #expect(try await areHeld(single, later, free) == [true, true, false])
+    #expect(try await ask(.exportHolds(.init()), as: .admin).map(\.patientIDs) == [["300"]])
+    let listed = try await ask(.listHolds(Empty()), as: .reader)
+    #expect(listed.map(\.patientIDs) == [[]] && listed.map(\.placedBy) == ["eva"])
+    try await fixture.retention(.release(listed[0].id.hex))
+    _ = try await ask(act, as: .admin)
+    #expect(try await areHeld(single) == [false])
+  }
+
   @Test func aHoldNeedsAnOfficerAReasonAndTheSecondLevel() async throws {
     let study = try await fixture.study(1, of: .anna)
     let hold = try await fixture.hold(.id(study.studyID))

@@ -1,5 +1,6 @@
 """Rules of retention, legal holds and the forecast (docs/operate/retention.md)."""
 
+import hashlib
 import random
 import time
 
@@ -133,7 +134,9 @@ def test_a_hold_refuses_each_door_with_its_reason(lab):
     sites.cluster.command("rm", free_file)
     sites.cluster.command("rm", "--undo", file)
     assert sites.get(file) == encoded(one)
-    assert sites.lines("not_exported", "export", lab.folder() / "all", "--all")[0]["holds"] == 1
+    [stays] = sites.lines("not_exported", "export", lab.folder() / "all", "--all")
+    assert stays["held_files"] == 1
+    assert "legal hold" in refusal(sites, "rm", "--erase", "--unknown-shadows")
 
     uploader = sites.cluster.admit("tom", "uploader")
     refusal(sites, "admin", "hold", "--release", number, code=77, config=uploader)
@@ -174,6 +177,11 @@ def test_a_restore_keeps_holds_and_rules(lab, returns):
     time.sleep(1.5)
     cluster.command("patient", "move", scans[3].StudyInstanceUID, "--to", scans[1].PatientID)
     late = hold(sites, "--patient", scans[1].PatientID)
+    corrected = changed(scans[1], StudyDescription="Corrected")
+    arrivals = [study("20050607"), another(scans[1]), study("20050607"), corrected]
+    later_files = sites.upload(arrivals)
+    cluster.command("label", arrivals[0].StudyInstanceUID, "diagnosis=cyst")
+    latest = hold(sites, later_files[0])
     cluster.command("admin", "hold", "--release", early)
     cluster.command("admin", "retention", "--set", "all", "--years", 100)
     cluster.dev("down")
@@ -188,11 +196,84 @@ def test_a_restore_keeps_holds_and_rules(lab, returns):
     )
     cluster.up(check=False)
     wait_for("the owner", lambda: sites.run("admin", "hold")[0] == 0)
-    assert holds(sites) == ({early, late} if returns else {late})
+    assert holds(sites) == ({early, late, latest} if returns else {late, latest})
     years = [line["years"] for line in sites.lines("rule", "admin", "retention")]
     assert years == ([10, 100] if returns else [100])
-    assert due(sites)["kept"] == 4
-    assert [sites.run("rm", file)[0] for file in files] == [65 if returns else 0, 65, 0, 65]
+    assert due(sites)["kept"] == (6 if returns else 7)
+    # What a hold covers has come back, although it has arrived after the restored time.
+    assert [sites.get(file) for file in later_files[:2]] == list(map(encoded, arrivals[:2]))
+    assert (sites.get(later_files[2]) is None) == returns
+    wait_for("the label", lambda: cluster.command("ls", "--label", "diagnosis=cyst")[-1]["files"])
+    assert [sites.run("rm", file)[0] for file in later_files[:2]] == [65, 65]
+    if returns:
+        assert sites.get(files[1]) == encoded(scans[1])
+        cluster.command("rm", "--undo", later_files[3])
+    assert sites.get(later_files[3]) == encoded(corrected)
+    uids = [one.StudyInstanceUID for one in scans]
+    assert [sites.run("rm", one)[0] for one in uids] == [65 if returns else 0, 65, 0, 65]
+    cluster.sfmedir("check", *cluster.folder.glob("state/scs-*"), "--key", cluster.sheet)
+
+
+def test_holds_and_rules_move_to_another_cluster(lab):
+    sites = Sites(lab, "--no-web")
+    scans = [study("20050607") for _ in range(3)]
+    files = sites.upload(scans)
+    hold(sites, "--patient", scans[0].PatientID)
+    hold(sites, files[1])
+    refusal(sites, "admin", "hold", "--patient", "AWAITED", "--reason", REASON, code=66)
+    sites.cluster.command("admin", "retention", "--set", "all", "--years", 10, "--until-age", 28)
+    sites.cluster.command("admin", "retention", "--set", "rt", "--modality", "RTPLAN", "--forever")
+    rules = sites.lines("rule", "admin", "retention")
+    exported, restored = lab.folder() / "all", lab.folder() / "files"
+    sites.cluster.command("export", exported, "--all")
+    sites.cluster.dev("down")
+    slaves = sites.cluster.folder.glob("state/scs-*")
+    sites.cluster.sfmedir("restore", *slaves, "--key", sites.cluster.sheet, "--files", restored)
+    for name in ("holds.csv", "retention.csv"):
+        assert (restored / "main" / name).read_text() == (exported / name).read_text()
+
+    new = Sites(lab, "--no-web")
+    for _ in range(2):
+        [summary] = new.lines("import", "import", exported)
+        assert (summary["holds"], summary["rules"], len(holds(new))) == (3, 2, 3)
+    assert new.lines("rule", "admin", "retention") == rules
+    later = [another(scans[0]), another(scans[1]), study("20050607", PatientID="AWAITED")]
+    new.upload(later)
+    assert [due(new)[key] for key in ("due", "held")] == [2, 4]
+    codes = [new.run("rm", one.StudyInstanceUID)[0] for one in scans + later]
+    assert codes == [65, 65, 0, 65, 0, 65]
+
+
+def test_more_studies_than_one_order_takes_are_one_decision_with_one_receipt(lab):
+    sites = Sites(lab, "--no-web")
+    eva = sites.cluster.admit("eva", "officer")
+    sites.cluster.command("admin", "decision", config=eva)
+    settings = sites.cluster.folder / "config/kce-1.toml"
+    settings.write_text(settings.read_text().replace("officers_needed = 1", "officers_needed = 2"))
+    sites.cluster.dev("up", "--restart", "kce-1")
+    sites.upload([study("20050607") for _ in range(1050)])
+    sites.cluster.command("admin", "retention", "--set", "all", "--years", 10)
+    listed = due(sites)
+    assert listed["listed"] == 1050
+    receipt = lab.folder() / "receipt.txt"
+    erase = ["admin", "retention", "--erase", listed["list"], "--receipt", receipt]
+    refusal(sites, *erase, code=75)
+    time.sleep(1)
+    (late,) = sites.upload([study("20040101")])
+    [decision] = sites.lines("decision", "admin", "decision")
+    shown = sites.lines("study", "admin", "decision", "--sign", decision["id"], config=eva)
+    [erasure] = sites.lines("erasure", *erase)
+    assert (erasure["erased"], erasure["studies"], erasure["spared_studies"]) == (1050, 1050, 0)
+    ids = receipt.with_suffix(".txt.studies").read_bytes()
+    assert ids.decode().split() == [line["study_id"] for line in shown]
+    assert hashlib.sha256(ids).hexdigest() in receipt.read_text()
+    assert len(sites.lines("erasure", "admin", "erasure")) == 1
+    assert due(sites)["listed"] == 1 and sites.get(late)
+    sites.cluster.sfmedir(
+        "restore",
+        *sites.cluster.folder.glob("state/scs-*"),
+        *["--key", sites.cluster.sheet, "--files", lab.folder(), "--receipt", receipt.parent],
+    )
 
 
 def test_status_and_health_forecast_the_growth(lab):

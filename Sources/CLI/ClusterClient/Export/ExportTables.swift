@@ -8,7 +8,7 @@ package enum ExportTables {
   /// The names of the tables that only the export of a whole site has.
   package static let ofSite = [
     SiteTables.labelFile, SiteTables.objectionFile, SiteTables.listFile, PatientTable.fileName,
-    KeptOutTable.fileName,
+    KeptOutTable.fileName, RetentionTables.holdFile, RetentionTables.ruleFile,
   ]
 
   private static let columns = [
@@ -17,6 +17,8 @@ package enum ExportTables {
     SiteTables.objectionFile: SiteTables.objectionColumns,
     SiteTables.listFile: SiteTables.listColumns, PatientTable.fileName: PatientTable.columns,
     KeptOutTable.fileName: KeptOutTable.columns,
+    RetentionTables.holdFile: RetentionTables.holdColumns,
+    RetentionTables.ruleFile: RetentionTables.ruleColumns,
   ]
 
   /// Whether the folder has a table of this name that an export has written.

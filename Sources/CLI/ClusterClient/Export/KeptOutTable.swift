@@ -15,12 +15,7 @@ package enum KeptOutTable {
   /// Writes the table into a folder. If nothing is kept out, the folder gets no table and no key.
   package static func write(_ parts: [KeptOut], to folder: String) throws {
     let rows = Set(parts.flatMap(rows(of:))).sorted { $0.lexicographicallyPrecedes($1) }
-    let path = "\(folder)/\(fileName)"
-    if !rows.isEmpty {
-      try Runtime.disk.write(SiteTables.text(of: [columns] + rows), to: path)
-    } else if Runtime.disk.exists(path) {
-      try Runtime.disk.remove(path)
-    }
+    try SiteTables.write(rows, columns, to: "\(folder)/\(fileName)")
   }
 
   private static func rows(of part: KeptOut) -> [[String]] {

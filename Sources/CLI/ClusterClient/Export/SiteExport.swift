@@ -30,6 +30,7 @@ package struct SiteExport {
   package private(set) var patients: [PatientTable.Row] = []
   /// The erasures and tombstones of the exporting site.
   package private(set) var keptOut: [KeptOut] = []
+  package private(set) var retention = RetentionTables()
   /// What the person must know about this export before relying on the import.
   package internal(set) var remarks: [String] = []
   let folder: String
@@ -59,6 +60,16 @@ package struct SiteExport {
     if Runtime.disk.exists("\(self.folder)/\(KeptOutTable.fileName)") {
       try read(KeptOutTable.fileName, KeptOutTable.columns) {
         try KeptOutTable.add($1, to: &$0.keptOut)
+      }
+    }
+    if Runtime.disk.exists("\(self.folder)/\(RetentionTables.holdFile)") {
+      try read(RetentionTables.holdFile, RetentionTables.holdColumns) {
+        try $0.retention.addHold($1)
+      }
+    }
+    if Runtime.disk.exists("\(self.folder)/\(RetentionTables.ruleFile)") {
+      try read(RetentionTables.ruleFile, RetentionTables.ruleColumns) {
+        try $0.retention.addRule($1)
       }
     }
     try read(ExportManifest.fileName, ExportManifest.columns, or: ExportManifest.layouts) {

@@ -18,6 +18,7 @@ package struct SiteTables {
 
   /// The site's erasures and tombstones.
   package var keptOut: [KeptOut] = []
+  package var retention = RetentionTables()
   /// The exported files, sorted by their digests.
   private let files: [(entry: FileEntry, metadata: FileMetadata)]
   private let digests: [[UInt8]: String]
@@ -80,6 +81,16 @@ package struct SiteTables {
   package func write(to folder: String) throws {
     for (name, bytes) in texts { try Runtime.disk.write(bytes, to: "\(folder)/\(name)") }
     try KeptOutTable.write(keptOut, to: folder)
+    try retention.write(to: folder)
+  }
+
+  /// Writes a table that is absent if it has no row.
+  static func write(_ rows: [[String]], _ columns: [String], to path: String) throws {
+    if !rows.isEmpty {
+      try Runtime.disk.write(text(of: [columns] + rows), to: path)
+    } else if Runtime.disk.exists(path) {
+      try Runtime.disk.remove(path)
+    }
   }
 
   /// The rows of an export's labels.csv, one for each label: the SHA-256 of a file, the label's

@@ -22,8 +22,9 @@ struct ExportCommand: ClusterCommand {
       and heads are left out. omissions.csv says which files are left out or painted, and why.
 
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
-      withheld patients, and the tables of labels, patients, objections, lists and erasures. \
-      'sfmedir import' reads such a folder. It requires the roles uploader, reader and admin.
+      withheld patients, and the tables of labels, patients, objections, lists, erasures, legal \
+      holds and rules of retention. 'sfmedir import' reads such a folder. It requires the roles \
+      uploader, reader and admin.
 
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule --pseudonymised
@@ -38,7 +39,7 @@ struct ExportCommand: ClusterCommand {
       reason and cause for each file that --pseudonymised leaves out; then one {"type":"summary"} \
       with exported, series, studies, patients, failed, painted, withheld and not_pseudonymised \
       (files left out), and with --all omitted_list_entries. With --all, a line \
-      {"type":"not_exported"} counts the legal holds and rules that stay behind.
+      {"type":"not_exported"} with held_files counts the removed files that a legal hold keeps here.
 
       Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
       their check; 65 a Patient ID may mean several people; 66 nothing matches; 74 the folder \
@@ -81,7 +82,9 @@ struct ExportCommand: ClusterCommand {
       } else {
         output.remark("the export lacks the erasures; upgrade all daemons, and export again")
       }
-      try await warnOfRetention(at: site, output)
+      let retention = try await RetentionTables(at: site, of: files)
+      tables?.retention = retention
+      if !retention.holds.isEmpty { try await warnOfHeldCopies(at: site, output) }
       export = Export(ofSite: files)
     } else {
       export = try await plan(cohort?.ids, at: site, output)
@@ -110,19 +113,16 @@ struct ExportCommand: ClusterCommand {
     return failures.isEmpty ? status : .someFailed
   }
 
-  /// Says that holds and rules stay here. Only the officers of another cluster can set them there.
-  private func warnOfRetention(at site: Site, _ output: Output) async throws {
-    do {
-      let holds = try await site.retention(.listHolds(Empty())).holds.count
-      let rules = try await site.retention(.listRules(Empty())).rules.count
-      guard holds + rules > 0 else { return }
-      output.emit(["type": "not_exported", "holds": JSONValue(holds), "rules": JSONValue(rules)])
-      output.remark(
-        "the export lacks \(Units.count(holds, "legal hold")) and \(Units.count(rules, "rule")) of"
-          + " retention; 'sfmedir admin hold' and 'sfmedir admin retention' list them")
-    } catch let error as RPCError where [.unimplemented, .permissionDenied].contains(error.code) {
-      // An owner of level 1 knows neither.
-    }
+  /// Says if holds keep removed or replaced files here, because no export has such files.
+  private func warnOfHeldCopies(at site: Site, _ output: Output) async throws {
+    var studies: [[UInt8]] = []
+    try await site.listFiles(ListEntriesRequest(removed: true)) { studies += $0.map(\.studyID) }
+    let covered = try await site.holdIDs(over: studies)
+    guard case let count = studies.count(where: { covered[$0] != nil }), count > 0 else { return }
+    output.emit(["type": "not_exported", "held_files": JSONValue(count)])
+    output.remark(
+      "a legal hold keeps \(Units.count(count, "removed or replaced file")) here, which the export"
+        + " lacks; 'sfmedir ls --removed' lists such files")
   }
 
   private static func failure(ofGone id: [UInt8]) -> CommandFailure {

@@ -14,10 +14,11 @@ struct ImportCommand: ClusterCommand {
     abstract: "Take in a folder that 'export --all' has written.",
     discussion: """
       Records the objections, then stores the files under their original names, with their \
-      patients, labels and lists. What the other cluster has erased, replaced or removed stays out \
-      here too. Each file must have the SHA-256 that the manifest states. \
+      patients, labels, lists, legal holds and rules of retention. What the other cluster has \
+      erased, replaced or removed stays out here too. Each file must have the SHA-256 that the \
+      manifest states. \
       Nothing is shared: new series go to the collection 'default'. After an interruption, run it \
-      again. It requires the role uploader, and for lists and erasures also admin.
+      again. It requires the role uploader, and for lists, erasures, holds and rules also admin.
 
       It also takes an export of archive format 0: see docs/operate/upgrade-from-format-0.md.
 
@@ -26,7 +27,7 @@ struct ImportCommand: ClusterCommand {
 
       JSON: the lines of 'sfmedir upload'; a line {"type":"problem"} with error, advice, code, \
       reason for each missing file and each row that has failed; then one {"type":"import"} with \
-      labels, objections, lists, problems, command_id.
+      labels, objections, lists, holds, rules, problems, command_id.
 
       Exit codes: 0; 1 some files or rows failed; 65 a table is invalid, and nothing was imported.
       """)
@@ -38,10 +39,9 @@ struct ImportCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     let export = try SiteExport(folder: folder, site: cluster.person.site)
     for remark in export.remarks { output.remark(remark) }
-    for role in export.lists.isEmpty && export.keptOut.isEmpty
-      ? [Role.uploader] : [.uploader, .admin]
-    {
-      try cluster.require(role)
+    try cluster.require(.uploader)
+    if !export.lists.isEmpty || !export.keptOut.isEmpty || !export.retention.imports.isEmpty {
+      try cluster.require(.admin)
     }
     let owner = try cluster.site(.imageOwner)
     // No file of a patient who has objected may be stored without the objection.
@@ -83,6 +83,7 @@ struct ImportCommand: ClusterCommand {
     // An objection by a file is for its patient, so the studies must have theirs first.
     problems += try await place(export.patients, of: outcomes, at: owner)
     problems += try await withhold(export.withheldDigests.map { .fileDigest($0) }, at: owner)
+    problems += await keep(export.retention, at: owner)
     guard report.notTried == 0 else { return .someFailed }
     // A study must have joined its patient before that patient gets labels.
     for namesPatient in [true, false] {
@@ -125,6 +126,28 @@ struct ImportCommand: ClusterCommand {
     return (placing.failures + failures).map {
       CommandFailure($0, during: "giving studies the patients of \(PatientTable.fileName)")
     }
+  }
+
+  /// Places the holds, and then sets the rules. After any failure it sets no further rule,
+  /// because studies would be due too early.
+  private func keep(_ tables: RetentionTables, at owner: Site) async -> [CommandFailure] {
+    var failures: [CommandFailure] = []
+    for (name, act) in tables.imports {
+      if case .importRule = act, !failures.isEmpty {
+        return failures + [
+          CommandFailure(.someFailed, "rules of retention wait for a repeated import")
+        ]
+      }
+      do {
+        if let failure = try await owner.retention(act).outcomes.first?.failure {
+          throw failure.error
+        }
+      } catch {
+        failures.append(CommandFailure(error, during: printable("importing \(name)")))
+        if failures.last?.isUnanswered == true { break }
+      }
+    }
+    return failures
   }
 
   private func withhold(_ names: [SubjectTarget.Name], at owner: Site) async throws
@@ -180,15 +203,21 @@ struct ImportCommand: ClusterCommand {
     output.fail(items: problems)
     let labels = export.labels.reduce(0) { $0 + $1.labels.count }
     let objections = export.withheldPatients.count + export.withheldDigests.count
+    let holds = export.retention.holds.count
+    let rules = export.retention.rules.count
     output.emit([
       "type": "import", "labels": JSONValue(labels), "objections": JSONValue(objections),
       "lists": JSONValue(export.lists.count), "problems": JSONValue(problems.count),
+      "holds": JSONValue(holds), "rules": JSONValue(rules),
       "command_id": .string(command.description),
     ])
-    let parts = [
+    var parts = [
       Units.count(labels, "label"), Units.count(objections, "objection"),
       Units.count(export.lists.count, "list"),
     ]
+    if holds + rules > 0 {
+      parts += [Units.count(holds, "legal hold"), Units.count(rules, "rule")]
+    }
     output.print(
       parts.joined(separator: ", ")
         + (problems.isEmpty ? " imported" : " read; \(problems.count) failed"))

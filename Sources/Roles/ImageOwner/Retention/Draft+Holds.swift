@@ -35,8 +35,14 @@ extension Draft {
 
   /// Returns the hold in a loaded row. A row that does not open holds all the same.
   func hold(in name: RowName) -> LegalHold {
-    before(name).value()
-      ?? LegalHold(id: name.id, reason: "the reason cannot be read", placedBy: "an officer")
+    var hold = holdWithPatientIDs(in: name)
+    hold.patientIDs = []
+    return hold
+  }
+
+  /// Returns the same as an export gets it.
+  func holdWithPatientIDs(in name: RowName) -> LegalHold {
+    before(name).value() ?? LegalHold(unreadable: name.id)
   }
 
   /// Returns the masters' refusal of a commit with the reasons of its holds.

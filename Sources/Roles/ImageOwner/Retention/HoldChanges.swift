@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import Enrollment
 import ImagePipeline
 import Messages
@@ -57,7 +58,9 @@ struct HoldChanges {
   {
     var names = subjects.map(\.bytes)
     var key = names.map(\.hex).joined()
+    var patientIDs: [String] = []
     if case .patient(let typed) = target.name {
+      patientIDs = [typed]
       names.insert(try draft.naming.consentToken(typed: typed).bytes, at: 0)
       key = names[0].hex
     }
@@ -74,15 +77,17 @@ struct HoldChanges {
       draft.rows(withToken: mark).first { !$0.facts.deleted }?.name
       ?? LegalHold.rowType.name(for: Runtime.entropy.bytes(ObjectLimits.tokenBytes))
     let present: LegalHold? = draft[name].value()
-    let hold =
+    patientIDs += patients.flatMap { register[$0]?.confirmed ?? [] }.map(\.id)
+    var hold =
       present
       ?? LegalHold(
         id: name.id, reason: reason, subject: subjects.first?.bytes ?? [], placedBy: command.person,
-        placedAtMilliseconds: Runtime.clock.wallMilliseconds())
+        placedAtMilliseconds: Runtime.clock.wallMilliseconds(), patientIDs: Self.usable(patientIDs))
     if present == nil {
       let tokens = [mark] + names.prefix(Self.firstTokens).map(Holds.token)
       draft[name].set(hold, parent: subjects.first, tokens: tokens)
     }
+    hold.patientIDs = []
     var outcome = TargetOutcome(ids: subjects.prefix(16).map(\.bytes), counts: counts(of: subjects))
     outcome.changed = present == nil || draft.before(name).command == command.id
     if !others.isEmpty {
@@ -90,6 +95,79 @@ struct HoldChanges {
     }
     draft.context.audit(files: outcome.ids, detail: "placed the \(hold.text)")
     return (hold, outcome)
+  }
+
+  private static func usable(_ patientIDs: [String]) -> [String] {
+    var seen: Set<String> = [""]
+    return Array(
+      patientIDs.map(Patient.id).filter {
+        $0.utf8.count <= LegalHold.reasonBytes && seen.insert($0).inserted
+      }.prefix(LegalHold.maximumPatientIDs))
+  }
+
+  /// Drafts a hold of another cluster. If its tokens need several rows, each is a hold.
+  ///
+  /// The rows are named after the hold, so a repeated import adds only what is missing, and places
+  /// nothing that officers have released here.
+  func take(_ carried: CarriedHold) async throws -> RetentionReply {
+    var hold = try (carried.hold ?? LegalHold()).checked()
+    var (names, subject, failures) = try await names(for: carried)
+    let origin = hold.id
+    try await draft.load([], .samples, typed: [origin])
+    // The export is of this site.
+    if draft.before(RowName(.typed, origin)).version > 0 { return RetentionReply() }
+    var rows: [RowName] = []
+    func nextRow() async throws -> RowName {
+      rows.append(LegalHold.rowType.name(for: origin + Array(" \(rows.count)".utf8)))
+      try await draft.load([], .samples, typed: [rows[rows.count - 1].id])
+      return rows[rows.count - 1]
+    }
+    var row = try await nextRow()
+    while draft.before(row).version > 0 {
+      let known = Set(draft.before(row).facts.tokens)
+      names.removeAll { known.contains(Holds.token(for: $0)) }
+      row = try await nextRow()
+    }
+    hold.subject = subject?.bytes ?? []
+    // A hold without a token would count as a rule.
+    let parts = names.isEmpty && rows.count == 1 ? [[origin]] : names.parts(of: Self.firstTokens)
+    for part in parts where !part.isEmpty {
+      hold.id = row.id
+      draft[row].set(hold, parent: subject, tokens: part.map(Holds.token))
+      draft.context.audit(detail: "imported the \(hold.text)")
+      row = try await nextRow()
+    }
+    return RetentionReply(outcomes: failures.prefix(1).map { TargetOutcome(failure: $0) })
+  }
+
+  /// Returns the ids and tokens that a carried hold must cover, its subject, and why files of it
+  /// are not found.
+  private func names(for carried: CarriedHold) async throws -> ([[UInt8]], Subject?, [ItemFailure])
+  {
+    let typed = Self.usable(carried.hold?.patientIDs ?? [])
+    let targets =
+      typed.map { SubjectTarget(name: .patient($0)) }
+      + carried.patientFiles.map { SubjectTarget(name: .fileDigest($0), widenedTo: .patient) }
+      + carried.studyFiles.map { SubjectTarget(name: .fileDigest($0)) }
+    var subjects: [Subject] = []
+    var failures: [ItemFailure] = []
+    for part in targets.parts(of: RowLimits.targets) where !part.isEmpty {
+      for (target, found) in zip(part, try await TargetResolver(draft).resolve(part, .samples)) {
+        do { subjects += try self.subjects(of: target, found) } catch {
+          failures.append(ItemFailure(error))
+        }
+      }
+    }
+    let patients = Set(subjects.compactMap(\.patientID).map(register.survivor))
+    let studies = subjects.filter { subject in
+      subject.level == .study
+        && !draft.found.objects(of: subject).contains { patients.contains($0.lineage.patient) }
+    }
+    let names =
+      try await typed.map { draft.naming.consentToken($0).bytes } + reach(of: patients.sorted()).0
+      + studies.map(\.bytes)
+    var seen: Set<[UInt8]> = [[]]
+    return (names.filter { seen.insert($0).inserted }, subjects.first, failures)
   }
 
   /// Returns the ids and tokens under which these people have studies or may get some, and the

@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Enrollment
 import ImagePipeline
 import Messages
 import RPC
@@ -13,15 +14,23 @@ struct RetentionCall {
   private let owner: ImageOwner
   private let committer: Committer
 
-  private static let holdsAtOnce = 1000
+  private static let holdsAtOnce = 100
   private static let longestWait = Duration.seconds(540)
 
   static func answer(_ call: Call, at owner: ImageOwner) async throws {
     let request = try await call.receiveMessage()
     guard let act = request.act else { throw RPCError(.invalidArgument, "the request is empty") }
     let isListing = act == .listRules(Empty()) || act == .listHolds(Empty())
-    guard isListing || call.context.caller?.roles.contains(.officer) == true else {
-      throw RPCError(.permissionDenied, "this needs the role officer")
+    let role: Role =
+      switch act {
+      case .exportHolds, .importHold, .importRule: .admin
+      default: .officer
+      }
+    guard isListing || call.context.caller?.roles.contains(role) == true,
+      role == .officer || !call.context.hasRemovalBudget
+    else {
+      throw RPCError(
+        .permissionDenied, "this needs the role \(role == .admin ? "admin" : "officer")")
     }
     let committer = Committer(.retain, id: CommandID(request.command), at: owner, call.context)
     try await Self(call: call, owner: owner, committer: committer).answer(act)
@@ -46,7 +55,12 @@ struct RetentionCall {
       try await DueSurvey.answer(question, call, in: draft)
     case .hold(let request):
       try await PatientRegister.prepare(request.targets, at: owner, call.context)
-      try await place(request)
+      try await place { try await $0.place(request) }
+    case .exportHolds(let question): try await export(over: question.studyIDs, draft)
+    case .importHold(let carried): try await place { try await $0.take(carried) }
+    case .importRule(let typed):
+      let rule = try typed.checked()
+      try await change { try await add(rule, $0, $1) }
     case .release(let digits):
       try await change { draft, _ in
         try await HoldChanges(draft: draft, command: committer.command).release(digits)
@@ -66,18 +80,35 @@ struct RetentionCall {
   }
 
   /// Places holds. Masters refuse them while they carry out an erasure at the site.
-  private func place(_ request: HoldRequest) async throws {
+  private func place(_ plan: (HoldChanges) async throws -> RetentionReply) async throws {
     let deadline = Instant.now + Self.longestWait
     while true {
       do {
         return try await change { draft, _ in
-          try await HoldChanges(draft: draft, command: committer.command).place(request)
+          try await plan(HoldChanges(draft: draft, command: committer.command))
         }
       } catch let error as RPCError where error.code == .aborted {
         guard Instant.now >= deadline else { continue }
         throw RPCError(.aborted, "the hold is not placed, because an erasure still runs; try again")
       }
     }
+  }
+
+  /// Sends all holds with their Patient IDs, or else says which holds cover these studies.
+  private func export(over studies: [[UInt8]], _ draft: Draft) async throws {
+    guard studies.count <= RowLimits.targets else {
+      throw RPCError(.invalidArgument, "a call names at most \(RowLimits.targets) studies")
+    }
+    call.context.audit(detail: "exported the holds")
+    guard try await owner.keepsTypedRows else { return try await send([]) }
+    if studies.isEmpty {
+      return try await send(draft.loadRows(of: LegalHold.rowType).map(draft.holdWithPatientIDs))
+    }
+    try await draft.load([], .samples, typed: [DateAnchor.row.id])
+    let covered = try await draft.holds(under: studies).map {
+      NameHolds(name: $0.key, holdIDs: $0.value.map(\.id))
+    }
+    try await call.send(RetentionReply(covered: covered))
   }
 
   private func send(_ holds: [LegalHold]) async throws {
@@ -116,17 +147,32 @@ struct RetentionCall {
       call.context.audit(detail: "removed the rule '\(former[0].name)'")
       return RetentionReply(rules: former)
     }
-    guard all.count - named.count < RetentionRule.maximumCount else {
-      throw RPCError(.outOfRange, "a site has at most \(RetentionRule.maximumCount) rules")
-    }
     if former != [rule] {
       for row in named { draft[row].delete() }
-      let row = RetentionRule.rowType.name(for: Runtime.entropy.bytes(ObjectLimits.tokenBytes))
-      draft[row].set(rule, parent: nil)
+      try insert(rule, beside: all.count - named.count, draft)
     }
     clock.anchorIfNeeded()
     call.context.audit(detail: "the rule \(rule.text)")
     return RetentionReply(rules: former)
+  }
+
+  /// Drafts a rule of another cluster. It replaces none, so the longer period counts.
+  private func add(_ rule: RetentionRule, _ draft: Draft, _ clock: RetentionClock) async throws
+    -> RetentionReply
+  {
+    let all = try await draft.rules()
+    if !all.contains(rule) { try insert(rule, beside: all.count, draft) }
+    clock.anchorIfNeeded()
+    call.context.audit(detail: "imported the rule \(rule.text)")
+    return RetentionReply()
+  }
+
+  private func insert(_ rule: RetentionRule, beside count: Int, _ draft: Draft) throws {
+    guard count < RetentionRule.maximumCount else {
+      throw RPCError(.outOfRange, "a site has at most \(RetentionRule.maximumCount) rules")
+    }
+    let row = RetentionRule.rowType.name(for: Runtime.entropy.bytes(ObjectLimits.tokenBytes))
+    draft[row].set(rule, parent: nil)
   }
 }
 
@@ -141,7 +187,7 @@ extension Draft {
   /// Returns the rule in a loaded row. A rule that cannot be read keeps everything.
   fileprivate func rule(in name: RowName) -> RetentionRule {
     let stored: RetentionRule? = before(name).value()
-    return (try? stored?.checked()) ?? RetentionRule(name: "unreadable \(name.id.shortID)")
+    return (try? stored?.checked()) ?? RetentionRule(unreadable: name.id)
   }
 }
 
