@@ -12,7 +12,7 @@ struct LanguageRecognition {
   private static let knownForEachForeign = 4
   /// One word of a language alone must stand against each two unknown words, up to this number.
   private static let telltaleWords = 2
-  /// The most words of a text for which two languages are compared by their clauses.
+  /// The most words of a text whose clauses are read in several languages.
   private static let shortTextWords = 24
 
   private static let scopes: [Language.Section] = [
@@ -46,7 +46,39 @@ struct LanguageRecognition {
     let isListed = isWritten(in: passage, known: most, isBuiltIn: isBuiltIn)
     return Report(
       passage: passage, isListed: isListed, isBuiltIn: isBuiltIn,
-      sentences: isListed ? Sentences(passage: passage).stating() : [])
+      sentences: isListed ? Sentences(passage: passage).stating() : [],
+      loneWords: isListed ? [] : loneWords(in: passage, readings))
+  }
+
+  /// Returns the affirmed places of the only word of a text that could be an unknown denial.
+  /// Returns none if there are several such words, or signs of a language without lists.
+  private func loneWords(in passage: Passage, _ readings: [Passage]) -> [Report.LoneWord] {
+    guard passage.words.count <= Self.shortTextWords else { return [] }
+    let unknown = passage.words.indices.filter {
+      !passage.words[$0].hasDigit && !passage.meanings[$0].isKnown
+    }
+    let isPlain = unknown.map { passage.words[$0].text }.allSatisfy {
+      !isForeign($0) && $0.utf8.allSatisfy { $0 < 0x80 }
+    }
+    let doubtful = unknown.filter { Self.mayDeny(passage.words[$0], passage.meanings[$0]) }
+    guard isPlain, Set(doubtful.map { passage.words[$0].text }).count == 1 else { return [] }
+    func clauses(_ reading: Passage) -> [Clause] {
+      let sentences = Sentences(passage: reading).stating()
+      return Report(passage: reading, isListed: true, isBuiltIn: true, sentences: sentences).clauses
+    }
+    // The language is open, so the denials and suspicions of each one count.
+    let affirmed = readings.map { Set(clauses($0).flatMap(\.affirmed)) }
+    return clauses(passage).flatMap { found in
+      let kept = found.affirmed.filter { at in affirmed.allSatisfy { $0.contains(at) } }
+      return kept.filter(doubtful.contains).map {
+        Report.LoneWord(position: $0, clause: Clause(range: found.range, affirmed: kept))
+      }
+    }
+  }
+
+  /// Whether an unknown word could be a denial in a language without lists.
+  private static func mayDeny(_ word: Word, _ meaning: Language.Meaning) -> Bool {
+    !meaning.isTechnical && word.text.utf8.count > 1
   }
 
   /// Whether a sentence of a report seems to be in another language than the rest.
@@ -66,9 +98,10 @@ struct LanguageRecognition {
     foreignWords.contains(word) || foreignEndings.contains { word.utf8.reversed().starts(with: $0) }
   }
 
+  /// Counts the affirmed findings. An unknown word may be one.
   private static func affirmedWords(in passage: Passage) -> Int {
     Clause.all(in: passage.words.indices, of: passage).flatMap(\.affirmed)
-      .count { passage.meanings[$0].isFinding }
+      .count { passage.meanings[$0].isFinding || !passage.meanings[$0].isKnown }
   }
 
   private func isWritten(in passage: Passage, known: Int, isBuiltIn: Bool) -> Bool {
@@ -78,8 +111,7 @@ struct LanguageRecognition {
     // Lists of Latin letters know nothing about the words of another script.
     let isLatin = words.allSatisfy { !$1.isKnown || $0.text.utf8.first ?? 0 < 0x80 }
     let otherScript = isLatin ? unknown.count { $0.0.text.utf8.first ?? 0 >= 0x80 } : 0
-    // Any of these words could be a denial in a language without lists.
-    let doubtful = unknown.count { !$1.isTechnical && $0.text.utf8.count > 1 }
+    let doubtful = unknown.count { Self.mayDeny($0, $1) }
     if doubtful + foreign + otherScript == 0 { return !passage.words.isEmpty }
     // Words of one or two letters are known by chance.
     let short = isBuiltIn ? words.count { $1.isKnown && $0.text.utf8.count <= 2 } : 0

@@ -6,6 +6,14 @@ struct Report {
   let isBuiltIn: Bool
   /// The sentences that state findings in this language.
   var sentences: [Sentences.Piece] = []
+  /// The clauses that affirm the only unknown word of a text without a language, as in "Takotsubo".
+  var loneWords: [LoneWord] = []
+
+  /// An unknown word that could deny its neighbours, but that none of them denies.
+  struct LoneWord {
+    let position: Int
+    let clause: Clause
+  }
 
   /// The most words in one indexed part of a clause. A longer clause is indexed in overlapping
   /// parts. The remaining terms of a line are left for synonyms.
@@ -47,6 +55,16 @@ struct Report {
 
   func literal(_ words: some Sequence<Int>) -> String {
     (isListed ? SearchTerms.Source.literal : .unlisted).line(words.map { passage.words[$0].text })
+  }
+
+  /// Returns the terms by which a search finds a lone word, alone or with its neighbours.
+  func terms(of lone: LoneWord) -> SearchTerms {
+    let texts = lone.clause.affirmed.map { passage.words[$0].text }
+    return SearchTerms(
+      runs: [
+        SearchTerms.Source.lone.line([passage.words[lone.position].text]),
+        SearchTerms.Source.besideLone.line(texts),
+      ], clauses: lines(of: [lone.position], as: .affirmed))
   }
 
   /// Returns the terms of some words of one clause, as lines of ``SearchTerms/clauses``.

@@ -43,15 +43,19 @@ public struct ReportReading: Sendable {
   private var everything = SearchTerms()
   /// Whether all reports were read to their end, in languages with lists.
   public let isUnderstood: Bool
+  /// Whether a part is in a language without lists, and is more than a lone word among known ones.
   let hasUnlistedPart: Bool
 
   /// The verdicts that a passage can give, the strongest first.
   private static let verdicts: [Verdict] = [.affirmed, .suspected, .denied, .unknown]
 
   init(_ parts: [Report], isWhole: Bool) {
-    hasUnlistedPart = parts.contains { !$0.isListed }
-    isUnderstood = isWhole && !hasUnlistedPart
+    hasUnlistedPart = parts.contains { !$0.isListed && $0.loneWords.isEmpty }
+    isUnderstood = isWhole && parts.allSatisfy(\.isListed)
     for report in parts {
+      quotations[0] += report.loneWords.map {
+        Quotation(text: report.passage.text(of: $0.clause.range), terms: report.terms(of: $0))
+      }
       for clause in report.clauses {
         for (level, verdict) in Self.verdicts.enumerated() {
           guard let words = clause.words(downTo: verdict) else { continue }

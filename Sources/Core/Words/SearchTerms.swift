@@ -20,6 +20,10 @@ public struct SearchTerms: Sendable {
     case literal = "l"
     /// Any word of a report in another language.
     case unlisted = "u"
+    /// The only word that keeps a report from having a language. No other word can deny it.
+    case lone = "o"
+    /// Any word of a clause that affirms such a word.
+    case besideLone = "b"
     /// A word of a patient's name, a Patient ID or an accession number.
     case named = "n"
     /// A fact about the reports of a series.

@@ -36,6 +36,8 @@ public struct WordQuery {
   /// The largest number of words at the start or the end of a finding that may come from a
   /// description instead of a report.
   private static let describedWords = 2
+  /// The most words of a finding that can match a ``Report/LoneWord`` and its neighbours.
+  private static let wordsWithLone = 6
 
   /// Parses a search. A series matches if its reports give the findings one of these verdicts, and
   /// no stronger one: affirmed, suspected or unknown.
@@ -240,6 +242,11 @@ public struct WordQuery {
     let unlisted = TermQuery.any(written.map { .phrase(SearchTerms.Source.unlisted.terms($0)) })
     if admitted.contains(.unknown) {
       alternatives.append(written.count == 1 ? unlisted : .all([unlisted] + anywhere))
+    }
+    if admitted.contains(.affirmed), (2...Self.wordsWithLone).contains(written.count) {
+      let lone = TermQuery.any(written.map { .phrase(SearchTerms.Source.lone.terms($0)) })
+      alternatives.append(
+        .all([lone] + written.map { .phrase(SearchTerms.Source.besideLone.terms($0)) }))
     }
     let typed = range.map { readings[0].text(of: $0..<$0 + 1) }.joined(separator: " ")
     let isRun = range.last == range[0] + range.count - 1

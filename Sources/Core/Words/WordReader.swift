@@ -91,6 +91,10 @@ public final class WordReader {
     var terms = SearchTerms()
     for report in parts {
       terms.runs.append(report.literal(report.passage.words.indices))
+      for lone in report.loneWords.map(report.terms) {
+        terms.runs += lone.runs
+        terms.clauses += lone.clauses
+      }
       for clause in report.clauses {
         terms.clauses += report.lines(of: clause.affirmed, as: .affirmed)
         terms.clauses += report.lines(of: clause.words(downTo: .suspected) ?? [], as: .suspected)
@@ -135,7 +139,9 @@ public final class WordReader {
       reading.quotation(in: matches(SearchTerms(runs: described)) ? [] : described, that: matches)
     }
     let absent = query.exclusionTests.compactMap { reading.quotation(in: [], that: $0) }
-    var evidence = Evidence(isLiteral: query.dependsOnDenials && reading.hasUnlistedPart)
+    let mayBeDenied =
+      reading.hasUnlistedPart || !reading.isUnderstood && asked.contains { $0.verdict == .unknown }
+    var evidence = Evidence(isLiteral: query.dependsOnDenials && mayBeDenied)
     for statement in asked + absent.filter({ $0.verdict == .denied })
     where !evidence.statements.contains(statement) {
       evidence.statements.append(statement)

@@ -31,6 +31,42 @@ import Testing
   }
 
   @Test(arguments: [
+    ("Takotsubo.", "takotsubo"), ("A wombat.", "wombats"), ("Pneumothorax, pigtail", "pigtail"),
+    ("Takotsubo cardiomyopathy.", "takotsubo"),
+    ("Takotsubo cardiomyopathy.", "Takotsubo cardiomyopathy"),
+  ])
+  func theOnlyUnknownWordOfAReportIsAffirmed(report: String, word: String) {
+    expect(.affirmed, on: word, in: report)
+    let silence = sharedReader.withLock {
+      $0.reading(of: [report]).statement(about: $0.query("effusion")).verdict
+    }
+    #expect(silence == .unknown, "the word may name any finding in another language")
+  }
+
+  @Test(arguments: [
+    ("Pneumothorax vyloucen.", "pneumothorax"), ("Takotsubo vyloucen.", "takotsubo"),
+    ("Geen takotsubo.", "takotsubo"), ("No takotsubo.", "takotsubo"),
+    ("Pneumotorace.", "pneumotorace"), ("Очаг.", "очаг"),
+  ])
+  func aWordThatAnotherCouldDenyIsNotAffirmed(report: String, word: String) {
+    expect(.unknown, on: word, in: report)
+  }
+
+  @Test(arguments: ["Sin takotsubo.", "Kein Takotsubo.", "There is no takotsubo."])
+  func aKnownDenialReachesAnUnknownWord(report: String) {
+    expect(.denied, on: "takotsubo", in: report)
+  }
+
+  @Test(arguments: [
+    ("The pulmonary vasculature is persistently enlarged.", "congestion"),
+    ("The heart is borderline in size.", "cardiomegaly"),
+    ("Fibrosis and collapse of the left upper lobe.", "atelectasis"),
+  ])
+  func aFindingIsAffirmedInItsUsualWordings(report: String, finding: String) {
+    expect(.affirmed, on: finding, in: report)
+  }
+
+  @Test(arguments: [
     "Possible pneumothorax.", "Pneumothorax cannot be excluded.", "Cannot exclude a pneumothorax.",
     "A small pneumothorax may be present.", "Lucency, suspicious for pneumothorax.",
     "The lucency may represent a bulla, a skin fold or a pneumothorax.", "Rule out pneumothorax.",

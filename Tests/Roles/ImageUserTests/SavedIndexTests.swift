@@ -30,7 +30,7 @@ import Testing
     for (number, word) in ["quetzalcoatl", "wombat"].enumerated() {
       ids.append(
         try await first.store(
-          TestImages.png(number), labels: ["report": "There is a \(word)."], encoder: encoder))
+          TestImages.png(number), labels: ["report": "A \(word)."], encoder: encoder))
     }
     _ = try await first.series()
   }
@@ -128,9 +128,9 @@ import Testing
 
   @Test func anErasureWritesOnlyThePagesAndRecordsThatHadThePatient() async throws {
     _ = try await first.user.purge(through: 0)
-    let late = try await first.store(TestImages.png(2), labels: ["report": "There is an axolotl."])
+    let late = try await first.store(TestImages.png(2), labels: ["report": "An axolotl."])
     _ = try await first.series()
-    try await first.store(TestImages.png(3), labels: ["report": "There is a numbat."])
+    try await first.store(TestImages.png(3), labels: ["report": "A numbat."])
     try await first.site.label(.file(ids[1]), [Label(key: "grade", value: "high")])
     _ = try await first.series()
     let object = try await first.site.view(of: late).id
