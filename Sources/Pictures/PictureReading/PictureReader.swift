@@ -178,7 +178,7 @@ private struct Answer {
     if let model, request.choice != .indexed || frame.exclusion.isEmpty {
       describe(decoded.standardised.measured, by: model, in: &frame)
     }
-    if model != nil, request.choice != .indexed {
+    if model != nil || request.encoderInput != nil, request.choice != .indexed {
       let remarks: [(Bool, PictureRemark)] = [
         (decoded.showsOnlyNoise, .onlyNoise), (decoded.isMosaic, .middleTile),
         (decoded.isTakenForCT, .takenForCt),

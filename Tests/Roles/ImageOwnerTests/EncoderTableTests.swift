@@ -75,6 +75,37 @@ import Testing
     #expect(after.count >= embedded(before).count - 1 && after.count >= 4)
   }
 
+  /// An MR slice of noise. With `anatomy`, it also gets brighter from top to bottom.
+  private func noise(_ number: Int, anatomy: Bool) -> [UInt8] {
+    var set = slice(
+      number,
+      [
+        .modality: "MR", DicomTag(0x0020, 0x0037, .ds): #"1\0\0\0\1\0"#,
+        DicomTag(0x0020, 0x0032, .ds): #"0\0\\#(20 * number)"#,
+      ])
+    let numbers: [DicomTag: Int] = [
+      .rows: 64, .columns: 64, .bitsAllocated: 8, .bitsStored: 8, .highBit: 7,
+      .pixelRepresentation: 0,
+    ]
+    for (tag, value) in numbers { set.set(tag, value) }
+    var random = SplitMix64(seed: UInt64(number))
+    let pixels = (0..<64 * 64).map {
+      Int.random(in: 1...100, using: &random) + (anatomy ? $0 / 32 : 0)
+    }
+    set.set(.pixelData, bytes: pixels.map { UInt8($0) })
+    return set.file()
+  }
+
+  @Test(arguments: [true, false])
+  func noiseIsNoKeySliceUnlessTheSeriesHasNothingElse(hasAnatomy: Bool) async throws {
+    let fixture = try OwnerFixture(models: models(ct: nil))
+    let slices = (0..<5).map { noise($0, anatomy: hasAnatomy && (1...3).contains($0)) }
+    let id = try await fixture.store(all: slices)[0].fileID
+    _ = try await fixture.owner.recode()
+    #expect(embedded(try await fixture.view(id)) == (hasAnatomy ? [1, 2, 3] : [0, 1, 2, 3, 4]))
+    #expect(try await fixture.owner.recode() == (0, 0))
+  }
+
   @Test func aRestartDoesNotForgetTheMiddleSliceOrABox() async throws {
     let folder = try TemporaryDirectory()
     let slices = folder.path("key-slices")

@@ -14,6 +14,8 @@ struct EmbeddingPass: Sendable {
     let view: CaseView
     let keySlices: [PictureIndex]
     let encoder: PictureEncoder
+    /// Whether the object has the middle one among the series' key slices.
+    let hasMiddle: Bool
   }
 
   let owner: ImageOwner
@@ -78,11 +80,14 @@ struct EmbeddingPass: Sendable {
     let table = owner.models.encoders
     return table.all.flatMap { encoder in
       let views = series.filter { table.encoder(for: $0) === encoder }
-      return zip(views, KeySlices.chosen(among: views, encoder: encoder.id)).compactMap {
+      let keySlices = Array(zip(views, KeySlices.chosen(among: views, encoder: encoder.id)))
+      let middle = KeySlices.middle(among: keySlices.filter { !$0.1.isEmpty }.map(\.0))?.object.id
+      return keySlices.compactMap {
         view, chosen -> Work? in
         let present = view.visiblePictures.filter { !$0.sealedEmbedding.isEmpty }.map(\.index)
         return view.record.coding.encoder == encoder.id && present.sorted() == chosen
-          ? nil : Work(view: view, keySlices: chosen, encoder: encoder)
+          ? nil
+          : Work(view: view, keySlices: chosen, encoder: encoder, hasMiddle: view.id == middle)
       }
     }
   }
@@ -95,7 +100,7 @@ struct EmbeddingPass: Sendable {
         group.addTask {
           do {
             return try await owner.coder(of: work.view, for: .embedding)
-              .embedded(work.keySlices, by: work.encoder)
+              .embedded(work.keySlices, by: work.encoder, hasMiddle: work.hasMiddle)
           } catch {
             owner.damage.note(error, of: "object \(work.view.id)")
             logFailure(error, work.view.record)

@@ -73,14 +73,20 @@ public enum KeySlices {
   /// Returns the middle slice of the whole series if it lacks a descriptor. An object is written
   /// with only its own middle.
   private static func undescribedMiddle(among objects: [CaseView]) -> (CaseView, PictureIndex)? {
+    middle(among: objects).flatMap { object, index in
+      object.record.pictures.contains { $0.file == index.file } ? nil : (object, index)
+    }
+  }
+
+  /// Returns the middle file of a series with its object, or nil if all files are removed.
+  public static func middle(among objects: [CaseView]) -> (object: CaseView, index: PictureIndex)? {
     let files = objects.flatMap { object in
       zip(UInt32(0)..., object.summary.filePlaces).filter { !object.hidden.contains($0.0) }
         .map { (object: object, number: $0, place: $1) }
     }
-    guard let middle = SeriesGeometry(files.map(\.place)).middles.first.map({ files[$0] }),
-      !middle.object.record.pictures.contains(where: { $0.file == middle.number })
-    else { return nil }
-    return (middle.object, PictureIndex(file: middle.number, frame: 0))
+    return SeriesGeometry(files.map(\.place)).middles.first.map {
+      (files[$0].object, PictureIndex(file: files[$0].number, frame: 0))
+    }
   }
 
   /// Returns the object's slices with their places.

@@ -76,24 +76,35 @@ public struct ObjectCoder: Sendable {
   /// update also removes the embeddings and regions of all other pictures of the object.
   ///
   /// A frame that cannot be decoded gets no embedding, but counts as done, so that it is not tried
-  /// again and again.
-  public func embedded(_ keySlices: [PictureIndex], by encoder: PictureEncoder) async throws
-    -> RecodedObject
-  {
+  /// again and again. The same holds for a frame that shows only noise, unless it has a box.
+  ///
+  /// - Parameter hasMiddle: whether the object has the middle of its series. It then keeps its
+  ///   noise if it has nothing else, so that no series drops out of the search.
+  public func embedded(
+    _ keySlices: [PictureIndex], by encoder: PictureEncoder, hasMiddle: Bool = true
+  ) async throws -> RecodedObject {
     var found: [PictureIndex: (embedding: [UInt8], regions: [UInt8])] = [:]
-    for (file, frames) in Self.frames(of: keySlices) {
-      let job = ReadJob(.listed, frames: frames, encoderInput: encoder.input, encodesAsShown: true)
-      for picture in try await read(file, job).pictures {
-        let whole = try await encoder.encode(stored: picture.encoderInput, by: readers)
-        var parts = whole
-        // Boxes lie on the picture that people see. A DICOM picture may be compared turned.
-        if let input = picture.shownInput, whole.hasPatches {
-          parts = try await encoder.encode(stored: input, by: readers)
+    /// Returns the slices that it has skipped as noise.
+    func embed(_ slices: [PictureIndex], evenNoiseOf kept: [PictureIndex]) async throws
+      -> [PictureIndex]
+    {
+      var noise: [PictureIndex] = []
+      for (file, frames) in Self.frames(of: slices) {
+        let job = ReadJob(
+          .listed, frames: frames, encoderInput: encoder.input, encodesAsShown: true)
+        for picture in try await read(file, job).pictures {
+          let index = PictureIndex(file: file, frame: picture.frame)
+          if picture.queryRemarks.contains(.onlyNoise), !kept.contains(index) {
+            noise.append(index)
+          } else {
+            found[index] = try await encoded(picture, by: encoder)
+          }
         }
-        found[PictureIndex(file: file, frame: picture.frame)] =
-          (whole.embedding.bytes, PatchCells(parts.showing(encoder.input, of: picture.size)).bytes)
       }
+      return noise
     }
+    let noise = try await embed(keySlices, evenNoiseOf: KeySlices.marked(in: view))
+    if found.isEmpty, hasMiddle { _ = try await embed(noise, evenNoiseOf: noise) }
     let cipher = view.pictureCipher()
     return RecodedObject(view.record) { picture in
       cipher.change(&picture) {
@@ -104,6 +115,18 @@ public struct ObjectCoder: Sendable {
       guard let parts = found[picture.index] else { return }
       cipher.add(embedding: parts.embedding, regions: parts.regions, to: &picture)
     }
+  }
+
+  private func encoded(_ picture: Reading.Picture, by encoder: PictureEncoder) async throws
+    -> (embedding: [UInt8], regions: [UInt8])
+  {
+    let whole = try await encoder.encode(stored: picture.encoderInput, by: readers)
+    var parts = whole
+    // Boxes lie on the picture that people see. A DICOM picture may be compared turned.
+    if let input = picture.shownInput, whole.hasPatches {
+      parts = try await encoder.encode(stored: input, by: readers)
+    }
+    return (whole.embedding.bytes, PatchCells(parts.showing(encoder.input, of: picture.size)).bytes)
   }
 
   /// Masks an object's hash codes again, under the current version of the key for masking (K_IDX).
