@@ -1409,7 +1409,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__mirror_year__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__mirror_year__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[11] =
+static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[12] =
 {
   { "PICTURE_REMARK_UNSPECIFIED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_UNSPECIFIED", 0 },
   { "PICTURE_REMARK_NOTHING_ALIKE", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NOTHING_ALIKE", 1 },
@@ -1422,14 +1422,16 @@ static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_numb
   { "PICTURE_REMARK_ONLY_NOISE", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_ONLY_NOISE", 50 },
   { "PICTURE_REMARK_MIDDLE_TILE", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MIDDLE_TILE", 51 },
   { "PICTURE_REMARK_TAKEN_FOR_CT", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_TAKEN_FOR_CT", 52 },
+  { "PICTURE_REMARK_GROUPS_PENDING", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_GROUPS_PENDING", 85 },
 };
 static const ProtobufCIntRange sfmedir__v1__picture_remark__value_ranges[] = {
-{0, 0},{50, 8},{0, 11}
+{0, 0},{50, 8},{85, 11},{0, 12}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__picture_remark__enum_values_by_name[11] =
+static const ProtobufCEnumValueIndex sfmedir__v1__picture_remark__enum_values_by_name[12] =
 {
   { "PICTURE_REMARK_ENCODER_FAILED", 6 },
   { "PICTURE_REMARK_EXAMPLE_IGNORED", 7 },
+  { "PICTURE_REMARK_GROUPS_PENDING", 11 },
   { "PICTURE_REMARK_MAY_BE_MANIPULATED", 3 },
   { "PICTURE_REMARK_MIDDLE_TILE", 9 },
   { "PICTURE_REMARK_NEARLY_CONSTANT", 2 },
@@ -1447,11 +1449,11 @@ const ProtobufCEnumDescriptor sfmedir__v1__picture_remark__descriptor =
   "PictureRemark",
   "Sfmedir__V1__PictureRemark",
   "sfmedir.v1",
-  11,
+  12,
   sfmedir__v1__picture_remark__enum_values_by_number,
-  11,
+  12,
   sfmedir__v1__picture_remark__enum_values_by_name,
-  2,
+  3,
   sfmedir__v1__picture_remark__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

@@ -2373,7 +2373,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__not_compared__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__not_compared__field_descriptors[4] =
 {
   {
     "between_key_slices",
@@ -2399,15 +2399,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__not_compared__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "mosaic_tiles",
+    85,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NotCompared, mosaic_tiles),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "edges",
+    86,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NotCompared, edges),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__not_compared__field_indices_by_name[] = {
   0,   /* field[0] = between_key_slices */
+  3,   /* field[3] = edges */
   1,   /* field[1] = mask_series */
+  2,   /* field[2] = mosaic_tiles */
 };
-static const ProtobufCIntRange sfmedir__v1__not_compared__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__not_compared__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 85, 2 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__not_compared__descriptor =
 {
@@ -2417,10 +2444,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__not_compared__descriptor =
   "Sfmedir__V1__NotCompared",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NotCompared),
-  2,
+  4,
   sfmedir__v1__not_compared__field_descriptors,
   sfmedir__v1__not_compared__field_indices_by_name,
-  1,  sfmedir__v1__not_compared__number_ranges,
+  2,  sfmedir__v1__not_compared__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__not_compared__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -73,7 +73,11 @@ typedef enum _Sfmedir__V1__PictureRemark {
   /*
    * The query states no modality, and was compared as CT because of its values.
    */
-  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_TAKEN_FOR_CT = 52
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_TAKEN_FOR_CT = 52,
+  /*
+   * The results may lack their groups, because a head is being learned.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_GROUPS_PENDING = 85
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PICTURE_REMARK)
 } Sfmedir__V1__PictureRemark;
 /*

@@ -856,10 +856,18 @@ struct  Sfmedir__V1__NotCompared
    * The number of series that were taken for masks, and are not SEG.
    */
   uint64_t mask_series;
+  /*
+   * Whether a series has mosaics, of which only the middle tile counts.
+   */
+  protobuf_c_boolean mosaic_tiles;
+  /*
+   * Whether an encoder of the search sees only the centre of a picture.
+   */
+  protobuf_c_boolean edges;
 };
 #define SFMEDIR__V1__NOT_COMPARED__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__not_compared__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0, 0 }
 
 
 typedef enum {

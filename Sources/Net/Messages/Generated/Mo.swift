@@ -400,6 +400,7 @@ public struct PictureRemark: WireEnum {
   public static let onlyNoise = PictureRemark(rawValue: 50)
   public static let middleTile = PictureRemark(rawValue: 51)
   public static let takenForCt = PictureRemark(rawValue: 52)
+  public static let groupsPending = PictureRemark(rawValue: 85)
 }
 
 public struct StoreReply: WireMessage, Equatable {

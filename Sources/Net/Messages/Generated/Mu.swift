@@ -718,19 +718,26 @@ public struct QuerySummary: WireMessage, Equatable {
 public struct NotCompared: WireMessage, Equatable {
   public var betweenKeySlices: Bool = false
   public var maskSeries: UInt64 = 0
+  public var mosaicTiles: Bool = false
+  public var edges: Bool = false
 
   public init() {}
   public init(
-    betweenKeySlices: Bool = false, maskSeries: UInt64 = 0
+    betweenKeySlices: Bool = false, maskSeries: UInt64 = 0, mosaicTiles: Bool = false,
+    edges: Bool = false
   ) {
     self.betweenKeySlices = betweenKeySlices
     self.maskSeries = maskSeries
+    self.mosaicTiles = mosaicTiles
+    self.edges = edges
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NotCompared>) { sfmedir__v1__not_compared__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__NotCompared, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&betweenKeySlices, &c.between_key_slices)
     try a.copy(&maskSeries, &c.mask_series)
+    try a.copy(&mosaicTiles, &c.mosaic_tiles)
+    try a.copy(&edges, &c.edges)
   }
 }
 
