@@ -84,10 +84,20 @@ package final class ArchiveExport {
       to: SiteTables.listFile)
     try append(SiteTables.text(of: patients.cells), to: PatientTable.fileName)
     if let key = naming?.idKey { try KeptOutTable.write(keptOut(key: key), to: folder) }
+    try FindingTable.write(savedFindings(), to: folder)
     // The manifest comes last, and so shows that the export is complete.
     for name in tables.keys.sorted(by: { $1 == ExportManifest.fileName && $0 != $1 }) {
       try tables[name]?.commit()
     }
+  }
+
+  private func savedFindings() throws -> [FindingDefinition] {
+    var findings: [FindingDefinition] = []
+    try walk.forEachRow(.setting, at: site) { row in
+      guard row.name.id == SavedFindings.rowID else { return }
+      findings = try SavedFindings(decoding: row.content.value).findings
+    }
+    return findings
   }
 
   private func keptOut(key: [UInt8]) throws -> [KeptOut] {

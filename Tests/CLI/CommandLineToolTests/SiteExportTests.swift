@@ -32,7 +32,13 @@ import Testing
     try scratch.write("out/manifest.csv", manifest.bytes)
     let list = CaseList(
       listID: Array(sha256([]).prefix(16)), entries: [CaseListEntry(fileID: [4], note: text)])
-    try SiteTables([file], objections: [text], lists: [list]).write(to: scratch.path("out"))
+    var tables = SiteTables([file], objections: [text], lists: [list])
+    tables.findings = [
+      FindingDefinition(name: "own", words: text, author: "ada"),
+      FindingDefinition(name: "listed", words: "mass", source: "chest X-ray"),
+      FindingDefinition(name: "off", author: "ada"),
+    ]
+    try tables.write(to: scratch.path("out"))
     return try SiteExport(folder: scratch.path("out"), site: "main")
   }
 
@@ -42,6 +48,8 @@ import Testing
   func valuesSurviveExactly(text: String) throws {
     let export = try exported(text)
     #expect(export.items.map(\.name) == [text])
+    #expect(
+      export.findings == [.init(name: "off"), .init(name: "own", words: text, author: "ada")])
     #expect(export.items.first?.labels == [Label(key: "patient", value: "P")])
     #expect(export.labels.map(\.level) == [.study, .series])
     #expect(export.labels.first?.labels == [Label(key: "k", value: text)])

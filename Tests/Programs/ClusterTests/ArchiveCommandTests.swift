@@ -102,6 +102,7 @@ import Testing
         "label \(first) --level study diagnosis=overridden report=text",
         "label \(first) finding=nodule finding=mass --frame 1 --box 1,2,3,4",
         "lists teaching --add \(first) --add \(unnamed) --note ring",
+        "findings ring --text enhancement", "findings sternotomy --delete",
         "admin study withhold \(unnamed) --patient ID-2", "label --export sheet.csv",
       ] { try await old.expect(command) }
       try await old.expect("admin study withhold --patient LATER", status: 66)
@@ -118,7 +119,9 @@ import Testing
         try await new.expect("import \(out)", "11 already stored")
         try await new.expect("export out --all", counts, "5 files of withheld")
         try await new.require(
-          ["labels", "objections", "lists"].map { "diff out/\($0).csv \(out)/\($0).csv" })
+          ["labels", "objections", "lists", "findings"].map {
+            "diff out/\($0).csv \(out)/\($0).csv"
+          })
         try await new.expect("ls --files", "slice 3.dcm")
         try await new.expect("label 2 grade=1")
         try await new.expect("label --import \(out)/manifest.csv", "labels of 1 series changed")

@@ -55,7 +55,7 @@ def _export(sites, folder):
         # Each cluster has its own ids, and paths can contain them.
         own = dict.fromkeys(["id", "case", "path", "patient_id"])
         files = {(folder / row["path"]).read_bytes(): row | own for row in csv.DictReader(manifest)}
-    names = ["labels", "objections", "lists", "patients"]
+    names = ["labels", "objections", "lists", "patients", "findings"]
     return files, {name: (folder / f"{name}.csv").read_text() for name in names}
 
 
@@ -72,6 +72,8 @@ def test_a_site_leaves_with_all_files_labels_objections_and_lists(lab, sites):
     command("label", ids[0], "--level", "study", 'report==1+1, "quoted"\nsecond line')
     command("label", ids[1], "finding=nodule", "finding=effusion", "--box", "1,2,3,4")
     command("lists", "teaching", "--add", ids[1], "--note", "ring")
+    command("findings", "ring", "--text", "ring enhancement")
+    command("findings", "sternotomy", "--delete")
     command("admin", "study", "withhold", "--patient", "OBJECTS")
     assert sites.run("admin", "study", "withhold", "--patient", "NOT-YET")[0] == 66
 
@@ -81,6 +83,7 @@ def test_a_site_leaves_with_all_files_labels_objections_and_lists(lab, sites):
     for name, texts in {
         "labels": ["глиома", "smoker", "overridden", "second line", "nodule", "1,2,3,4"],
         "objections": ["OBJECTS", "NOT-YET"], "lists": ["teaching", "ring"],
+        "findings": ["ring,ring enhancement", "sternotomy,,"],
     }.items():
         assert all(text in tables[name] for text in texts), tables[name]
 

@@ -76,6 +76,9 @@ def test_each_door_lists_other_wording_apart(lab, model, engine, chromium, optio
     done = run(PROGRAMS / "sfmedir", "export", folder / "cohort", *words)
     assert "left out: 2 series" in done.stderr
     assert len(list((folder / "cohort").rglob("*.png"))) == 1
+    for command in (["export", folder / "cohort"], ["query", paths[0]]):
+        summary = cluster.command(*command, "--text", "winding aorta")[-1]
+        assert summary["apart"] == {"suspected": 1, "unknown": 1}
 
     page = hospital.page()
     page.goto(f"{hospital.url}/#library?find=winding+aorta")

@@ -8,7 +8,7 @@ package enum ExportTables {
   /// The names of the tables that only the export of a whole site has.
   package static let ofSite = [
     SiteTables.labelFile, SiteTables.objectionFile, SiteTables.listFile, PatientTable.fileName,
-    KeptOutTable.fileName,
+    KeptOutTable.fileName, FindingTable.fileName,
   ]
 
   private static let columns = [
@@ -16,7 +16,7 @@ package enum ExportTables {
     SiteTables.labelFile: LabelTable.exactColumns,
     SiteTables.objectionFile: SiteTables.objectionColumns,
     SiteTables.listFile: SiteTables.listColumns, PatientTable.fileName: PatientTable.columns,
-    KeptOutTable.fileName: KeptOutTable.columns,
+    KeptOutTable.fileName: KeptOutTable.columns, FindingTable.fileName: FindingTable.columns,
   ]
 
   /// Whether the folder has a table of this name that an export has written.

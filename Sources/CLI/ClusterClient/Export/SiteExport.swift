@@ -26,6 +26,8 @@ package struct SiteExport {
   package internal(set) var withheldDigests: [[UInt8]] = []
   /// The exported lists of cases. Their entries have the SHA-256 of a file in place of its id.
   package internal(set) var lists: [CaseList] = []
+  /// The saved findings, and without words the listed ones that are switched off.
+  package private(set) var findings: [FindingDefinition] = []
   /// Which studies are of one person. An export of version 1.0.0-rc.1 does not say.
   package private(set) var patients: [PatientTable.Row] = []
   /// The erasures and tombstones of the exporting site.
@@ -86,6 +88,11 @@ package struct SiteExport {
       if !row["sha256"].isEmpty { export.withheldDigests.append(try row.hex("sha256", bytes: 32)) }
     }
     try read(SiteTables.listFile, SiteTables.listColumns) { try $0.addListEntry($1) }
+    if Runtime.disk.exists("\(self.folder)/\(FindingTable.fileName)") {
+      try read(FindingTable.fileName, FindingTable.columns) {
+        $0.findings.append(FindingTable.finding(in: $1))
+      }
+    }
   }
 
   struct Row {

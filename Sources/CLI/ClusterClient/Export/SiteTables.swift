@@ -18,6 +18,8 @@ package struct SiteTables {
 
   /// The site's erasures and tombstones.
   package var keptOut: [KeptOut] = []
+  /// The site's findings, of which the table has the saved ones.
+  package var findings: [FindingDefinition] = []
   /// The exported files, sorted by their digests.
   private let files: [(entry: FileEntry, metadata: FileMetadata)]
   private let digests: [[UInt8]: String]
@@ -80,6 +82,7 @@ package struct SiteTables {
   package func write(to folder: String) throws {
     for (name, bytes) in texts { try Runtime.disk.write(bytes, to: "\(folder)/\(name)") }
     try KeptOutTable.write(keptOut, to: folder)
+    try FindingTable.write(findings, to: folder)
   }
 
   /// The rows of an export's labels.csv, one for each label: the SHA-256 of a file, the label's

@@ -22,8 +22,9 @@ struct ExportCommand: ClusterCommand {
       and heads are left out. omissions.csv says which files are left out or painted, and why.
 
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
-      withheld patients, and the tables of labels, patients, objections, lists and erasures. \
-      'sfmedir import' reads such a folder. It requires the roles uploader, reader and admin.
+      withheld patients, and the tables of labels, patients, objections, lists, saved findings \
+      and erasures. 'sfmedir import' reads such a folder. It requires the roles uploader, reader \
+      and admin.
 
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule --pseudonymised
@@ -37,7 +38,9 @@ struct ExportCommand: ClusterCommand {
       whose corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids, \
       reason and cause for each file that --pseudonymised leaves out; then one {"type":"summary"} \
       with exported, series, studies, patients, failed, painted, withheld and not_pseudonymised \
-      (files left out), and with --all omitted_list_entries. With --all, a line \
+      (files left out), with words apart (the series left out as suspected and unknown; without \
+      a match it is in a line {"type":"left_out"}), \
+      and with --all omitted_list_entries. With --all, a line \
       {"type":"not_exported"} counts the legal holds and rules that stay behind.
 
       Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
@@ -72,6 +75,7 @@ struct ExportCommand: ClusterCommand {
     var tables: SiteTables?
     let cohort = try await table.cohort(at: site, output)
     let export: Export
+    var apart: JSONValue?
     if all {
       for role in [Role.uploader, .reader, .admin] { try cluster.require(role) }
       let files = try await site.allFiles()
@@ -81,10 +85,13 @@ struct ExportCommand: ClusterCommand {
       } else {
         output.remark("the export lacks the erasures; upgrade all daemons, and export again")
       }
+      tables?.findings = try await findings(at: site)
       try await warnOfRetention(at: site, output)
       export = Export(ofSite: files)
     } else {
+      apart = try await filters.remarkOnApart(at: site, output)
       export = try await plan(cohort?.ids, at: site, output)
+      if export.fileCount == 0, let apart { output.emit(["type": "left_out", "apart": apart]) }
       try check(export, output)
     }
     try await prepareFolder(for: export, at: site, output)
@@ -106,7 +113,7 @@ struct ExportCommand: ClusterCommand {
     failures += reportLeftovers(besides: sink.paths, output)
     output.fail(items: failures)
     let status = ListCommand.reportProblems(of: sink.flawed, output)
-    report(export, sink, failed: failed, output)
+    report(export, sink, failed: failed, apart: apart, output)
     return failures.isEmpty ? status : .someFailed
   }
 
@@ -122,6 +129,15 @@ struct ExportCommand: ClusterCommand {
           + " retention; 'sfmedir admin hold' and 'sfmedir admin retention' list them")
     } catch let error as RPCError where [.unimplemented, .permissionDenied].contains(error.code) {
       // An owner of level 1 knows neither.
+    }
+  }
+
+  private func findings(at site: Site) async throws -> [FindingDefinition] {
+    do { return try await site.findings(after: nil).definitions } catch let error as RPCError
+      where [.unimplemented, .permissionDenied].contains(error.code)
+    {
+      // A daemon of level 1 knows no findings. The caller has the role that a later one needs.
+      return []
     }
   }
 
@@ -150,7 +166,6 @@ struct ExportCommand: ClusterCommand {
       for id in ids { whole.append(try await IDCompletion(site, at: .imageUser)(id)) }
       selection = .ids(whole)
     }
-    try await filters.remarkOnApart(at: site, output)
     let progress = ProgressLine(output)
     defer { progress.end() }
     do {
@@ -235,7 +250,9 @@ struct ExportCommand: ClusterCommand {
     }
   }
 
-  private func report(_ export: Export, _ sink: FolderSink, failed: Int, _ output: Output) {
+  private func report(
+    _ export: Export, _ sink: FolderSink, failed: Int, apart: JSONValue?, _ output: Output
+  ) {
     let counts = SubjectCounts(of: sink.written)
     var summary: JSONObject = [
       "type": "summary", "exported": JSONValue(counts.files), "failed": JSONValue(failed),
@@ -243,6 +260,7 @@ struct ExportCommand: ClusterCommand {
       "not_pseudonymised": JSONValue(export.notPseudonymised.files),
     ]
     counts.add(to: &summary)
+    summary["apart"] = apart
     if let omitted = sink.tables?.foreignEntries {
       summary["omitted_list_entries"] = JSONValue(omitted)
       if omitted > 0 {

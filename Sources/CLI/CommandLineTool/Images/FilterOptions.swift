@@ -1,4 +1,5 @@
 import ArgumentParser
+import Base
 import Cases
 import ClusterClient
 import Messages
@@ -63,17 +64,27 @@ struct FilterOptions: ParsableArguments, CustomReflectable, Sendable {
 
   /// Says how many series the words leave out although their reports may have the finding. Only
   /// `ls` shows these series.
-  func remarkOnApart(at site: Site, _ output: Output) async throws {
+  ///
+  /// - Returns: the value of the JSON key `apart`, or nil if the filter leaves nothing apart.
+  func remarkOnApart(at site: Site, _ output: Output) async throws -> JSONValue? {
     var filter = try filter()
-    guard filter.verdicts.isEmpty, !(filter.text + filter.find).isEmpty else { return }
-    filter.verdicts = ["suspected", "unknown"]
-    let request = ListSeriesRequest(filter: filter, limit: 1, withCounts: true)
-    // The command itself reports a daemon that fails. One that is too old leaves nothing apart.
-    let counts = try? await site.list(request, showsGaps: true).counts
-    guard let counts, counts.series > 0 else { return }
-    output.remark(
-      "left out: \(counts.series) series whose reports only suspect the words, or are in a language"
-        + " without word lists; --verdict selects them")
+    guard filter.verdicts.isEmpty, !(filter.text + filter.find).isEmpty else { return nil }
+    var counts: JSONObject = [:]
+    var total: UInt64 = 0
+    for verdict in [ApartReason.suspected, .unknown].map(\.rawValue) {
+      filter.verdicts = [verdict]
+      let request = ListSeriesRequest(filter: filter, limit: 1, withCounts: true)
+      // The command itself reports a daemon that fails. One that is too old leaves nothing apart.
+      guard let found = try? await site.list(request, showsGaps: true).counts else { return nil }
+      counts[verdict] = JSONValue(found.series)
+      total += found.series
+    }
+    if total > 0 {
+      output.remark(
+        "left out: \(total) series whose reports only suspect the words, or are in a language"
+          + " without word lists; --verdict selects them")
+    }
+    return .object(counts)
   }
 
   func validate() throws { _ = try filter() }

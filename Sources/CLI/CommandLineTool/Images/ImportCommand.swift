@@ -14,10 +14,11 @@ struct ImportCommand: ClusterCommand {
     abstract: "Take in a folder that 'export --all' has written.",
     discussion: """
       Records the objections, then stores the files under their original names, with their \
-      patients, labels and lists. What the other cluster has erased, replaced or removed stays out \
-      here too. Each file must have the SHA-256 that the manifest states. \
+      patients, labels, lists and saved findings. What the other cluster has erased, replaced or \
+      removed stays out here too. Each file must have the SHA-256 that the manifest states. \
       Nothing is shared: new series go to the collection 'default'. After an interruption, run it \
-      again. It requires the role uploader, and for lists and erasures also admin.
+      again. It requires the role uploader, and for lists and erasures also admin. Findings need \
+      reader and admin.
 
       It also takes an export of archive format 0: see docs/operate/upgrade-from-format-0.md.
 
@@ -26,7 +27,7 @@ struct ImportCommand: ClusterCommand {
 
       JSON: the lines of 'sfmedir upload'; a line {"type":"problem"} with error, advice, code, \
       reason for each missing file and each row that has failed; then one {"type":"import"} with \
-      labels, objections, lists, problems, command_id.
+      labels, objections, lists, findings, problems, command_id.
 
       Exit codes: 0; 1 some files or rows failed; 65 a table is invalid, and nothing was imported.
       """)
@@ -43,6 +44,7 @@ struct ImportCommand: ClusterCommand {
     {
       try cluster.require(role)
     }
+    for role in export.findings.isEmpty ? [] : [Role.reader, .admin] { try cluster.require(role) }
     let owner = try cluster.site(.imageOwner)
     // No file of a patient who has objected may be stored without the objection.
     if let failure = try await withhold(export.withheldPatients.map { .patient($0) }, at: owner)
@@ -91,6 +93,7 @@ struct ImportCommand: ClusterCommand {
       problems += zip(rows, results).compactMap { $1.failure(of: $0) }
     }
     problems += try await add(export.lists, of: outcomes, to: cluster)
+    problems += try await save(export.findings, at: cluster)
     self.report(export, problems, as: cluster.command, output)
     if report.stored > 0 { output.printUndo(of: cluster.command) }
     return report.allStored && report.dropped == 0 && problems.isEmpty ? .success : .someFailed
@@ -169,6 +172,25 @@ struct ImportCommand: ClusterCommand {
     return failures
   }
 
+  private func save(_ findings: [FindingDefinition], at cluster: ClusterConnection) async throws
+    -> [CommandFailure]
+  {
+    var failures: [CommandFailure] = []
+    for finding in findings {
+      do {
+        _ = try await cluster.site(.imageUser)
+          .findings(after: finding.isOff ? .remove(finding.name) : .save(finding))
+      } catch {
+        // This cluster may lack the campaign whose finding was switched off.
+        if finding.isOff, (error as? RPCError)?.code == .notFound { continue }
+        let failure = CommandFailure(error, during: printable("saving '\(finding.name)'"))
+        if failure.isUnanswered { throw failure }
+        failures.append(failure)
+      }
+    }
+    return failures
+  }
+
   private func report(
     _ export: SiteExport, _ problems: [CommandFailure], as command: CommandID, _ output: Output
   ) {
@@ -183,12 +205,13 @@ struct ImportCommand: ClusterCommand {
     output.emit([
       "type": "import", "labels": JSONValue(labels), "objections": JSONValue(objections),
       "lists": JSONValue(export.lists.count), "problems": JSONValue(problems.count),
-      "command_id": .string(command.description),
+      "findings": JSONValue(export.findings.count), "command_id": .string(command.description),
     ])
-    let parts = [
+    var parts = [
       Units.count(labels, "label"), Units.count(objections, "objection"),
       Units.count(export.lists.count, "list"),
     ]
+    if !export.findings.isEmpty { parts.append(Units.count(export.findings.count, "finding")) }
     output.print(
       parts.joined(separator: ", ")
         + (problems.isEmpty ? " imported" : " read; \(problems.count) failed"))

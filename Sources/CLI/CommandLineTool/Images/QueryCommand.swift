@@ -64,7 +64,8 @@ struct QueryCommand: ClusterCommand {
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
       with groups of findings findings (kind, plausible, used, caution), \
       ranked_files, stored_files, files_to_recode, files_to_embed, unreadable_pictures, \
-      not_compared (between_key_slices, mask_series, unindexed_files), \
+      not_compared (between_key_slices, mosaic_tiles, edges, mask_series, unindexed_files), \
+      with words apart (the series left out as suspected and unknown), \
       uncompared_series if a filter could not compare some, \
       index_problem, montage, seconds, and during an outage as_of_milliseconds. With --open only \
       one line {"type":"page"} with link, valid_seconds.
@@ -179,7 +180,7 @@ struct QueryCommand: ClusterCommand {
     if case .stored(.id) = source, let prefix = IDPrefix(query) {
       source = .stored(.id(try await complete(prefix)))
     }
-    try await filters.remarkOnApart(at: user, output)
+    let apart = try await filters.remarkOnApart(at: user, output)
     var header = QueryImagesHeader(
       count: UInt32(count), withFiles: out != nil, maximumAgeMilliseconds: age.milliseconds,
       byCode: byCode, region: try chosenRegion(), everySeries: everySeries,
@@ -209,7 +210,7 @@ struct QueryCommand: ClusterCommand {
       let title = FileID(hex: name).map { $0.shortID } ?? name
       try Runtime.disk.write(try CaseSheet(title, header, summary, results).pngFile, to: montage)
     }
-    return report(results, summary, of: name, seconds: start.secondsAgo, to: output)
+    return report(results, summary, apart: apart, of: name, seconds: start.secondsAgo, to: output)
   }
 
   /// Receives the original that follows a result.
@@ -232,8 +233,8 @@ struct QueryCommand: ClusterCommand {
   }
 
   private func report(
-    _ results: [QueryAnswer], _ querySummary: QuerySummary, of name: String, seconds: Double,
-    to output: Output
+    _ results: [QueryAnswer], _ querySummary: QuerySummary, apart: JSONValue?, of name: String,
+    seconds: Double, to output: Output
   ) -> ExitStatus {
     let problems = results.filter { $0.failure != nil }
     if results.isEmpty {
@@ -263,6 +264,7 @@ struct QueryCommand: ClusterCommand {
     if querySummary.asOfMilliseconds > 0 {
       summary["as_of_milliseconds"] = JSONValue(querySummary.asOfMilliseconds)
     }
+    summary["apart"] = apart
     querySummary.coverage?.add(to: &summary)
     summary["files_to_recode"] = JSONValue(querySummary.filesToRecode)
     if !querySummary.byCode {

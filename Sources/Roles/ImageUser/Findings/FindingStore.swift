@@ -11,11 +11,11 @@ struct FindingStore: Sendable {
   let lists: WordLists
 
   static let maximumCount = 50
-  private static let id = Array("saved findings 1".utf8)
+  private static let maximumAuthorBytes = 256
 
   /// Returns the saved findings, with the marks of the listed ones that are switched off.
   func read(_ context: CallContext) async throws -> [FindingDefinition] {
-    Self.findings(in: try await rows.row(Self.id, context).content.value)
+    Self.findings(in: try await rows.row(SavedFindings.rowID, context).content.value)
   }
 
   private static func findings(in value: [UInt8]) -> [FindingDefinition] {
@@ -32,7 +32,7 @@ struct FindingStore: Sendable {
     let (name, new) = try await entry(for: change, listed: listed, by: person)
     let isListed = listed.contains { $0.name == name }
     return try await rows.retryingConflicts {
-      let row = try await rows.row(Self.id, context)
+      let row = try await rows.row(SavedFindings.rowID, context)
       var saved = Self.findings(in: row.content.value)
       let old = saved.first { $0.name == name }
       guard isListed || old != nil || new != nil else {
@@ -68,10 +68,15 @@ struct FindingStore: Sendable {
   ) async throws -> (String, FindingDefinition?) {
     switch change {
     case .save(let typed):
+      // An import keeps the authors, so that they can still change their findings.
+      guard typed.author.isEmpty || person.roles.contains(.admin) else {
+        throw RPCError(.permissionDenied, "saving a finding of another author needs the role admin")
+      }
       let finding = FindingDefinition(
         name: FindingDefinition.name(from: typed.name),
         words: typed.words.split(whereSeparator: \.isWhitespace).joined(separator: " "),
-        author: person.node)
+        author: typed.author.isEmpty
+          ? person.node : typed.author.shortened(toBytes: Self.maximumAuthorBytes))
       try await compute { try finding.check(with: WordReader(lists)) }
       return (finding.name, finding)
     case .remove(let typed):

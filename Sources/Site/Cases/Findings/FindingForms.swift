@@ -14,6 +14,11 @@ extension FindingDefinition {
   }
 }
 
+extension SavedFindings {
+  /// The id of the site's setting that has this value.
+  package static let rowID = Array("saved findings 1".utf8)
+}
+
 extension FindingStatus {
   package var isUsed: Bool { obstacle.isEmpty }
 
