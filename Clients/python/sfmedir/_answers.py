@@ -10,6 +10,7 @@ WARNINGS = {
     "example_ignored": "searches have ignored an example that is not available",
     "only_noise": "queries show only noise",
     "middle_tile": "queries are mosaics, of which only the middle tile was compared",
+    "groups_pending": "lists have no groups, because the search is still learning",
 }
 # The keys of an answer that `attrs` has for each query.
 FACTS = ["findings", "not_compared", "encoder"]

@@ -42,10 +42,13 @@ public struct EncoderInput: Sendable, Hashable {
   /// The size of the input: 8-bit samples in the shape [3][side][side].
   public var byteCount: Int { 3 * side * side }
 
+  /// Whether the input lacks the edges of each picture, or the ends of an oblong one.
+  public var cutsEdges: Bool { scaling.map { !$0.stretches || $0.side > side } ?? false }
+
   /// The input in words, such as "the central 224 of 256 pixels".
   public var text: String {
     guard let scaling else { return "the whole picture in \(side) pixels" }
-    if scaling.stretches, scaling.side == side { return "the picture stretched to \(side) pixels" }
+    if !cutsEdges { return "the picture stretched to \(side) pixels" }
     return scaling.side == side
       ? "the central square in \(side) pixels" : "the central \(side) of \(scaling.side) pixels"
   }

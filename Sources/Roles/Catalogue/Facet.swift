@@ -17,6 +17,8 @@ struct Facet: Hashable, Sendable {
     /// A series that searches know only by its key slices; and one that they omit as a mask,
     /// although its modality does not say so.
     case severalSlices, presumedMask
+    /// A series of mosaics, which searches know only by their middle tiles.
+    case mosaic
     /// The id of a patient, a study or a series. Another site can claim any id, so own and foreign
     /// ids are different kinds.
     case ownID, foreignID
@@ -75,6 +77,11 @@ struct Facet: Hashable, Sendable {
     facets += file.findingPatientIDs.map { Facet(.patient, $0) }
     if metadata.noCase == Exclusion.mask.description, dicom.modality != "SEG" {
       facets.append(Facet(.presumedMask))
+    }
+    if metadata.noCase.isEmpty,
+      file.attributes.contains(where: { $0.name == Attribute.mosaic.name })
+    {
+      facets.append(Facet(.mosaic))
     }
     if let years = dicom.ageYears {
       facets += [Facet(.age, "\(years)"), Facet(.ageDecade, "\(years / 10)")]

@@ -28,7 +28,8 @@ extension CatalogueIndex {
     }
     return NotCompared(
       betweenKeySlices: try count(.severalSlices, atMost: 1) > 0,
-      maskSeries: try count(.presumedMask, atMost: 1000))
+      maskSeries: try count(.presumedMask, atMost: 1000),
+      mosaicTiles: try count(.mosaic, atMost: 1) > 0)
   }
 }
 

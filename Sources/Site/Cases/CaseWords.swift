@@ -42,6 +42,7 @@ extension PictureRemark {
     case .onlyNoise: "only_noise"
     case .middleTile: "middle_tile"
     case .takenForCt: "taken_for_ct"
+    case .groupsPending: "groups_pending"
     default: "remark_\(rawValue)"
     }
   }

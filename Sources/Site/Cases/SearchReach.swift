@@ -11,6 +11,8 @@ extension QuerySummary {
     guard let left = notCompared else { return [] }
     var notes: [String] = []
     if left.betweenKeySlices { notes.append("Series were compared only by their key slices.") }
+    if left.mosaicTiles { notes.append("Stored mosaics were compared only by their middle tile.") }
+    if left.edges { notes.append("The encoder cuts off the edges of pictures.") }
     if left.maskSeries == 1 { notes.append("1 series was taken for a mask, and not compared.") }
     if left.maskSeries > 1 {
       notes.append("\(left.maskSeries) series were taken for masks, and not compared.")
@@ -22,6 +24,8 @@ extension QuerySummary {
   public var notComparedJSON: JSONValue {
     .object([
       "between_key_slices": .bool(notCompared?.betweenKeySlices ?? false),
+      "mosaic_tiles": .bool(notCompared?.mosaicTiles ?? false),
+      "edges": .bool(notCompared?.edges ?? false),
       "mask_series": JSONValue(notCompared?.maskSeries ?? 0),
       "unindexed_files": JSONValue(unindexedFiles),
     ])

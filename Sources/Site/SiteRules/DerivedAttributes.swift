@@ -17,7 +17,9 @@ extension DerivedAttributes: TypedValue {
   private static let maximumBytes = 256
 
   public var shared: DerivedAttributes? {
-    let leaving = attributes.filter { Attribute(named: $0.name)?.mayLeave == true }
+    let leaving = attributes.filter {
+      $0.name == Attribute.mosaic.name || Attribute(named: $0.name)?.mayLeave == true
+    }
     return leaving.isEmpty ? nil : DerivedAttributes(attributes: leaving)
   }
 
@@ -34,6 +36,9 @@ extension DerivedAttributes: TypedValue {
     attributes.insert(contentsOf: set.map(PictureSetup.attributes) ?? [], at: 0)
     if let age = set.flatMap(PatientAge.respelt) {
       attributes.append(AttributeValues(name: Attribute.respeltAge.name, values: [age]))
+    }
+    if let mosaic = set.flatMap(Mosaic.init) {
+      attributes.append(AttributeValues(name: Attribute.mosaic.name, values: ["\(mosaic.slices)"]))
     }
   }
 

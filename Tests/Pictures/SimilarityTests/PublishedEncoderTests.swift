@@ -35,6 +35,7 @@ import Testing
     #expect(sizes.means == [0.53, 0.53, 0.53] && sizes.deviations == [0.26, 0.26, 0.26])
     let plain = try model(#"{"size": 56, "do_normalize": false}"#).configuration
     #expect(plain.input.scaling == .init(side: 56, stretches: true, filter: .bilinear))
+    #expect(sizes.input.cutsEdges && !plain.input.cutsEdges && !EncoderInput.standard.cutsEdges)
     #expect(plain.means == [0, 0, 0] && plain.deviations == [1, 1, 1])
   }
 

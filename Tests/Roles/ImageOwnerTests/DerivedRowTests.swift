@@ -101,6 +101,13 @@ import Testing
     #expect(row.attributes.last == AttributeValues(name: "station", values: ["CT 2"]))
   }
 
+  @Test func theRowNamesAMosaicAlsoForOtherSites() {
+    var set = DataSet([.imageType: #"ORIGINAL\MOSAIC"#, DicomTag(0x0020, 0x1002, .is): "4"])
+    for tag in [DicomTag.rows, .columns] { set.set(tag, 64) }
+    let shared = DerivedAttributes(reading: set).shared?.attributes
+    #expect(shared == [AttributeValues(name: "mosaic", values: ["4"])])
+  }
+
   @Test func theRowGivesARespeltAgeToASummaryThatLacksIt() {
     let row = DerivedAttributes(reading: DataSet([.age: "97 y"]))
     var file = FileEntry(metadata: FileMetadata(dicom: DicomAttributes()))

@@ -58,15 +58,23 @@ import Testing
     try await fixture.search(TestEncoder.tinted(index), change: change)
   }
 
+  private func expectPendingGroups(_ comment: Comment) async throws {
+    let summary = try await search(71).summary
+    #expect(summary.findings == nil && summary.remarks.contains(.groupsPending), comment)
+    #expect(
+      try await !search(71) { $0.withoutHead = true }.summary.remarks.contains(.groupsPending))
+  }
+
   @Test func reportsGroupTheResultsAndTheHeadFollowsEachChange() async throws {
     let ids = try await store(64) { $0 % 2 == 1 ? Self.effusion : Self.normal }
-    #expect(try await search(71).summary.findings == nil, "no query waits for a fit")
+    try await expectPendingGroups("no query waits for a fit")
     let card = try await learned()
     #expect(card.filter(\.value.isUsed).map(\.key) == ["pleural effusion"])
     #expect(card["pleural effusion"]?.present == 32 && card["pleural effusion"]?.absent == 32)
 
     let (summary, results) = try await search(71)
     #expect(summary.findings?.plausible == ["pleural effusion"] && summary.head?.key == "findings")
+    #expect(!summary.remarks.contains(.groupsPending))
     let shown = results.filter { $0.group == "pleural effusion" }
     let without = results.filter { $0.group == FindingDefinition.noFinding }
     try #require(shown.count >= 4 && without.count >= 4)
@@ -85,12 +93,12 @@ import Testing
     #expect(try await learned()["pleural effusion"]?.present == 30)
 
     try await fixture.site.withhold("P0")
-    #expect(try await search(71).summary.findings == nil, "not even once")
+    try await expectPendingGroups("not even once")
     #expect(
       await refusalOf { _ = try await search(71) { $0.head = "findings" } }?.reason == .noSuchHead)
     #expect(try await learned()["pleural effusion"]?.absent == 33)
     try await fixture.remove(ids[2])
-    #expect(try await search(71).summary.findings == nil, "not even once")
+    try await expectPendingGroups("not even once")
     #expect(try await learned()["pleural effusion"]?.absent == 32)
 
     _ = try await ask(.save(FindingDefinition(name: "Left_Side", words: "left effusion")))
@@ -100,6 +108,7 @@ import Testing
 
   @Test func fiveReportsLeaveTheSearchAsItIs() async throws {
     _ = try await store(5) { $0 % 2 == 1 ? Self.effusion : Self.normal }
+    #expect(try await !search(71).summary.remarks.contains(.groupsPending))
     #expect(try await learned()["pleural effusion"]?.obstacle == "too few patients have it")
     let (summary, results) = try await search(71)
     let plain = try await search(71) { $0.withoutHead = true }.results
@@ -127,6 +136,12 @@ import Testing
       }
       #expect(refusal?.code == .permissionDenied)
     }
+    let forged = FindingDefinition(name: "forged", words: "mass", author: "ada")
+    let refusal = await refusalOf {
+      _ = try await other.unary(
+        ImageUserMethods.findings, FindingsRequest(change: .save(forged)), fixture.options)
+    }
+    #expect(refusal?.code == .permissionDenied)
     other.close()
     #expect(
       try await ask(.remove("RAISED diaphragm")).definitions.allSatisfy { !$0.source.isEmpty })

@@ -29,6 +29,9 @@ package enum QueryRemarks {
       "\(name): it shows only noise, so the results say nothing; choose another slice"
     case .middleTile: "\(name): a mosaic, of which only the middle tile was compared"
     case .takenForCt: "\(name): it states no modality, and was compared as CT because of its values"
+    case .groupsPending:
+      "the list has no groups, because the search is still learning from labels or reports; repeat"
+        + " it soon"
     default: nil
     }
   }

@@ -37,6 +37,7 @@ enum CaseText {
       .encoderFailed: "Less accurate: the encoder has failed.",
       .onlyNoise: "The query shows only noise.",
       .middleTile: "Only the middle tile of the mosaic was compared.",
+      .groupsPending: "No groups yet: the search is still learning.",
     ]
     notes += summary.remarks.compactMap { texts[$0] } + summary.notComparedNotes
     if summary.unindexedFiles > 0 { notes.append("The index is incomplete; cases may be missing.") }

@@ -27,6 +27,8 @@ actor FindingKeeper {
 
   /// The time after which a change at another daemon of the site is noticed.
   private static let savedLifetime = Duration.seconds(15)
+  /// No finding is offered with fewer reports: ten patients must have it, and ten must lack it.
+  private static let leastReports = 20
 
   init(store: FindingStore, models: ModelSet, site: String) {
     self.store = store
@@ -57,6 +59,14 @@ actor FindingKeeper {
       return learned
     }
     return nil
+  }
+
+  /// Returns whether the index has so many reports that a pass could offer a finding.
+  func hasEnoughReports(in index: CatalogueIndex) async -> Bool {
+    if await index.caseStamp == withoutReports { return false }
+    let least = Self.leastReports
+    let reported = try? await index.findingCases(withAnyOf: [Label.report], after: 0, limit: least)
+    return reported?.count == least
   }
 
   /// Drops the heads of cases that are gone, and all that was cached of reports and labels.

@@ -33,9 +33,13 @@ struct LearnedFindings: Sendable {
     var needsNormalReport = false
     var marks: [FindingCase.Mark] = []
     var card = FindingCard()
+    /// Whether the head was discarded while it offered findings.
+    var hasLostGroups = false
 
     mutating func discard() {
-      self = Kind(kind: kind, slot: slot, look: .none, numbers: [], card: card)
+      let hadGroups = hasLostGroups || head?.used.isEmpty == false
+      self = Kind(
+        kind: kind, slot: slot, look: .none, numbers: [], card: card, hasLostGroups: hadGroups)
       card = FindingCard(
         kind: card.kind, obstacle: "it is being learned again, because a case has left")
     }
@@ -57,6 +61,11 @@ struct LearnedFindings: Sendable {
     // A few reports of pictures that state less must not take the head away from a query.
     let offering = near.filter { $0.kind.head?.used.isEmpty == false }
     return (offering.isEmpty ? near : offering).min { $0.distance < $1.distance }?.kind
+  }
+
+  /// Whether a head that may have offered findings for such a picture is being learned again.
+  func hasLostGroups(of stated: PictureKind, slot: UInt8) -> Bool {
+    kinds.contains { $0.hasLostGroups && $0.slot == slot && $0.kind.isCompatible(with: stated) }
   }
 
   /// Reads the reports of these series, unless their verdicts on these findings are known.

@@ -67,7 +67,7 @@ actor HeadKeeper {
             switch result {
             case .success(let head): HeadStatus(head)
             case .failure(let error): HeadStatus(key: key, obstacle: error.description)
-            case nil: HeadStatus(key: key, obstacle: "it is being fitted")
+            case nil: HeadStatus(key: key, obstacle: HeadStatus.beingFitted)
             }
           }
       )
@@ -115,6 +115,9 @@ actor HeadKeeper {
 }
 
 extension HeadStatus {
+  /// The obstacle of a key whose fit has not ended.
+  static let beingFitted = "it is being fitted"
+
   init(_ head: Head) {
     let figures = head.validation
     self.init(

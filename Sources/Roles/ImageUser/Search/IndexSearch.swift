@@ -16,6 +16,8 @@ struct IndexSearch: Sendable {
   let view: CatalogueView
   private var head: Head?
   private var findings: FindingDifferential?
+  /// Whether a head that could group the results is being learned.
+  private var awaitsGroups = false
   /// A picture of the stored query, whose patient or series is no result.
   private var own: DescriptorSet.Entry?
 
@@ -91,6 +93,7 @@ struct IndexSearch: Sendable {
       (result.mayBeManipulated, .mayBeManipulated), (result.hasNothingAlike, .nothingAlike),
       (lacksEmbedding, user.models.encoder == nil ? .noEncoder : .encoderFailed),
       (examples.pictures.count < header.exampleCount, .exampleIgnored),
+      (awaitsGroups && trusted != nil && head == nil && findings == nil, .groupsPending),
     ]
     ranking.summary.remarks += remarks.filter(\.0).map(\.1)
     return ranking
@@ -177,7 +180,7 @@ struct IndexSearch: Sendable {
   /// first, then the findings of reports, and then the head of another label.
   private mutating func chooseHead(in snapshot: IndexSnapshot) async throws {
     do {
-      head = try await Self.head(for: query, header, snapshot, at: user)
+      head = try await headOfLabels(in: snapshot)
       guard header.head.isEmpty, head?.key != Label.diagnosis else { return }
       findings = await findings(in: snapshot)
       if findings != nil { head = nil }
@@ -188,31 +191,38 @@ struct IndexSearch: Sendable {
       if findings != nil { return }
       throw RPCError(
         .noSuchHead,
-        "no finding is offered for this picture and this number of results; see 'sfmedir findings'")
+        awaitsGroups
+          ? "the findings are being learned; repeat the search soon"
+          : "no finding is offered for this picture and this number of results; see 'sfmedir "
+            + "findings'")
     }
   }
 
-  private func findings(in snapshot: IndexSnapshot) async -> FindingDifferential? {
+  private mutating func findings(in snapshot: IndexSnapshot) async -> FindingDifferential? {
     // The numbers of series mean nothing in an index that stands in for the real one.
     guard header.allowsGroups, header.count > 1, query.allowsFindings, snapshot.isComplete,
       view.index === snapshot.index, let embedding = query.analysed.embedding,
-      let learned = await user.findingKeeper?.current(in: view.index),
-      let kind = learned.kind(
-        of: PictureKind(query.metadata.dicom), embedding, slot: query.analysed.slot)
+      let keeper = user.findingKeeper
     else { return nil }
+    let stated = PictureKind(query.metadata.dicom)
+    let slot = query.analysed.slot
+    guard let learned = await keeper.current(in: view.index) else {
+      if await keeper.hasEnoughReports(in: view.index) { awaitsGroups = true }
+      return nil
+    }
+    if learned.hasLostGroups(of: stated, slot: slot) { awaitsGroups = true }
+    guard let kind = learned.kind(of: stated, embedding, slot: slot) else { return nil }
     return FindingDifferential(learned, kind, in: view.index)
   }
 
   /// Returns the head that the request names, or else the one that suits the query. A search with a
   /// box or examples gets none, because they say better what the reader wants.
-  private static func head(
-    for query: Query, _ header: QueryImagesHeader, _ snapshot: IndexSnapshot,
-    at user: ImageUser
-  ) async throws -> Head? {
+  private mutating func headOfLabels(in snapshot: IndexSnapshot) async throws -> Head? {
     let embedding = query.analysed.embedding
     guard header.allowsGroups, embedding != nil || !header.head.isEmpty else { return nil }
     let (heads, statuses) = await user.heads(of: snapshot, slot: query.analysed.slot)
     if header.head.isEmpty, let embedding {
+      awaitsGroups = statuses.contains { $0.obstacle == HeadStatus.beingFitted }
       return try await compute {
         Head.choose(among: heads, for: embedding, preferring: Label.diagnosis)
       }

@@ -74,6 +74,14 @@ struct EncoderChoice {
   /// Adds the candidates to a ranking.
   func completed(_ started: Ranking) async throws -> Ranking {
     let slots = try await slots()
+    var ranking = try await joinedRanking(started, by: slots)
+    let encoders = view.access.user.models.encoders.all
+    let cutsEdges = slots.contains { encoders[Int($0)].input.cutsEdges }
+    if cutsEdges, !ranking.summary.encoder.isEmpty { ranking.summary.notCompared?.edges = true }
+    return ranking
+  }
+
+  private func joinedRanking(_ started: Ranking, by slots: [UInt8]) async throws -> Ranking {
     guard slots.count > 1, header.region != nil || header.exampleCount > 0 else {
       return try await ranking(started, by: slots, condition)
     }

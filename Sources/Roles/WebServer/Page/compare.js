@@ -35,6 +35,7 @@ const REMARKS = {
   only_noise: "The query shows only noise; choose another slice.",
   middle_tile: "Only the middle tile of the mosaic was compared.",
   taken_for_ct: "The query states no modality, and was compared as CT because of its values.",
+  groups_pending: "No groups yet: the search is still learning. Repeat it soon.",
   roughly_compared: "New pictures were compared only roughly.",
   incomplete: "Some cases could not be compared.",
 };
@@ -45,6 +46,8 @@ function notComparedText(left) {
   return [
     files > 0 && `The index is being filled, and lacks ${counted(files, "file")}. `,
     between && "Series were compared only by their key slices. ",
+    left.mosaic_tiles && "Stored mosaics were compared only by their middle tile. ",
+    left.edges && "The encoder cuts off the edges of pictures. ",
     masks === 1 && "1 series was taken for a mask, and not compared. ",
     masks > 1 && `${masks} series were taken for masks, and not compared. `,
   ];

@@ -1221,12 +1221,15 @@ components:
           description: What meets the filter, but was not compared.
           properties:
             between_key_slices: {type: boolean, description: "Series with several slices were compared only by their key slices."}
+            mosaic_tiles: {type: boolean, description: "Stored mosaics were compared only by their middle tile."}
+            edges: {type: boolean, description: "An encoder of this search sees only the centre of a picture."}
             mask_series: {type: integer, description: "Series that were taken for masks; at most 1000."}
             unindexed_files: {type: integer, description: "Stored files of any kind that the index lacks so far."}
         remarks:
           type: array
           items: {enum: [nothing_alike, nearly_constant, may_be_manipulated, no_encoder, region_ignored,
-                         encoder_failed, example_ignored, only_noise, middle_tile, taken_for_ct, roughly_compared, incomplete]}
+                         encoder_failed, example_ignored, only_noise, middle_tile, taken_for_ct, groups_pending,
+                         roughly_compared, incomplete]}
     Learned:
       type: object
       required: [cards, learning, obstacle]

@@ -53,10 +53,14 @@ package struct Attribute: Sendable {
   package static let respeltAge = Attribute(
     "age", title: "Age", help: "", tag: .age, matching: .words, mayLeave: false)
 
+  /// The number of tiles, if the files are Siemens mosaics. No summary says that they are.
+  package static let mosaic = Attribute(
+    "mosaic", title: "Mosaic", help: "", tag: nil, matching: .words, mayLeave: true)
+
   /// A number that changes with the declarations of the derived attributes, so that owners then
   /// read all stored series again.
   package static let versionOfRows = version(
-    of: derived + [respeltAge, PictureSetup.device, PictureSetup.projection])
+    of: derived + [respeltAge, mosaic, PictureSetup.device, PictureSetup.projection])
 
   /// A number that changes with any declaration, so that users' daemons then fill a new index.
   package static let versionOfIndex = version(of: all)
