@@ -1294,7 +1294,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[14] =
 {
   {
     "filter",
@@ -1441,6 +1441,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "with_studies",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "with_apart",
     45,
     PROTOBUF_C_LABEL_NONE,
@@ -1462,17 +1474,18 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = purpose */
   7,   /* field[7] = recent */
-  12,   /* field[12] = with_apart */
+  13,   /* field[13] = with_apart */
   5,   /* field[5] = with_counts */
   8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
   11,   /* field[11] = with_omissions */
+  12,   /* field[12] = with_studies */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 45, 12 },
-  { 0, 13 }
+  { 45, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1482,7 +1495,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  13,
+  14,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
   2,  sfmedir__v1__list_series_request__number_ranges,
@@ -1540,7 +1553,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[11] =
 {
   {
     "items",
@@ -1627,6 +1640,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "studies",
+    13,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListSeriesReply, n_studies),
+    offsetof(Sfmedir__V1__ListSeriesReply, studies),
+    &sfmedir__v1__series_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "coverage",
     30,
     PROTOBUF_C_LABEL_NONE,
@@ -1664,24 +1689,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
   },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
-  8,   /* field[8] = apart */
-  9,   /* field[9] = apart_counts */
+  9,   /* field[9] = apart */
+  10,   /* field[10] = apart_counts */
   4,   /* field[4] = as_of_milliseconds */
   2,   /* field[2] = counts */
-  7,   /* field[7] = coverage */
+  8,   /* field[8] = coverage */
   0,   /* field[0] = items */
   3,   /* field[3] = listed */
   1,   /* field[1] = next */
   6,   /* field[6] = omissions */
   5,   /* field[5] = omitted_files */
+  7,   /* field[7] = studies */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 12, 6 },
-  { 30, 7 },
-  { 45, 8 },
-  { 0, 10 }
+  { 30, 8 },
+  { 45, 9 },
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -1691,7 +1717,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  10,
+  11,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
   4,  sfmedir__v1__list_series_reply__number_ranges,

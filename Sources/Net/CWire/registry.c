@@ -44,6 +44,7 @@ static const sfm_registered_message messages[] = {
   {"common", &sfmedir__v1__mirror_status__descriptor},
   {"common", &sfmedir__v1__mirror_year__descriptor},
   {"rpc", &sfmedir__v1__hello__descriptor},
+  {"rpc", &sfmedir__v1__memory_offer__descriptor},
   {"rpc", &sfmedir__v1__metadata_entry__descriptor},
   {"rpc", &sfmedir__v1__request_header__descriptor},
   {"rpc", &sfmedir__v1__trailer__descriptor},

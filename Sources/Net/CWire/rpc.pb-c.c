@@ -13,6 +13,12 @@ void   sfmedir__v1__hello__init
   static const Sfmedir__V1__Hello init_value = SFMEDIR__V1__HELLO__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__memory_offer__init
+                     (Sfmedir__V1__MemoryOffer         *message)
+{
+  static const Sfmedir__V1__MemoryOffer init_value = SFMEDIR__V1__MEMORY_OFFER__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__metadata_entry__init
                      (Sfmedir__V1__MetadataEntry         *message)
 {
@@ -49,7 +55,7 @@ void   sfmedir__v1__go_away__init
   static const Sfmedir__V1__GoAway init_value = SFMEDIR__V1__GO_AWAY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__hello__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__hello__field_descriptors[6] =
 {
   {
     "protocol_version",
@@ -111,18 +117,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__hello__field_descriptors[5] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "shares_memory",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Hello, shares_memory),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__hello__field_indices_by_name[] = {
   3,   /* field[3] = connection_window_bytes */
   1,   /* field[1] = maximum_frame_bytes */
   4,   /* field[4] = maximum_streams */
   0,   /* field[0] = protocol_version */
+  5,   /* field[5] = shares_memory */
   2,   /* field[2] = stream_window_bytes */
 };
 static const ProtobufCIntRange sfmedir__v1__hello__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__hello__descriptor =
 {
@@ -132,11 +151,101 @@ const ProtobufCMessageDescriptor sfmedir__v1__hello__descriptor =
   "Sfmedir__V1__Hello",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Hello),
-  5,
+  6,
   sfmedir__v1__hello__field_descriptors,
   sfmedir__v1__hello__field_indices_by_name,
   1,  sfmedir__v1__hello__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__hello__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__memory_offer__field_descriptors[5] =
+{
+  {
+    "mailbox",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MemoryOffer, mailbox),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "token",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MemoryOffer, token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "client",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MemoryOffer, client),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "network",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MemoryOffer, network),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "boot_nanoseconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MemoryOffer, boot_nanoseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__memory_offer__field_indices_by_name[] = {
+  4,   /* field[4] = boot_nanoseconds */
+  2,   /* field[2] = client */
+  0,   /* field[0] = mailbox */
+  3,   /* field[3] = network */
+  1,   /* field[1] = token */
+};
+static const ProtobufCIntRange sfmedir__v1__memory_offer__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__memory_offer__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MemoryOffer",
+  "MemoryOffer",
+  "Sfmedir__V1__MemoryOffer",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MemoryOffer),
+  5,
+  sfmedir__v1__memory_offer__field_descriptors,
+  sfmedir__v1__memory_offer__field_indices_by_name,
+  1,  sfmedir__v1__memory_offer__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__memory_offer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__metadata_entry__field_descriptors[2] =

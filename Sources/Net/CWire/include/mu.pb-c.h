@@ -541,10 +541,14 @@ struct  Sfmedir__V1__ListSeriesRequest
    * Whether the first page of a search by words also has the series that are listed apart.
    */
   protobuf_c_boolean with_apart;
+  /*
+   * Whether a short list also has `studies`.
+   */
+  protobuf_c_boolean with_studies;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0 }
 
 
 typedef enum {
@@ -614,6 +618,12 @@ struct  Sfmedir__V1__ListSeriesReply
   size_t n_omissions;
   Sfmedir__V1__Omission **omissions;
   /*
+   * All series that a listing by the Study Instance UIDs of the listed series would have. Only in
+   * the last message, and empty if the list or these series are many.
+   */
+  size_t n_studies;
+  Sfmedir__V1__SeriesEntry **studies;
+  /*
    * The answer to `with_apart`; in any message.
    */
   size_t n_apart;
@@ -625,7 +635,7 @@ struct  Sfmedir__V1__ListSeriesReply
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, NULL }
+    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL }
 
 
 /*

@@ -11,6 +11,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 typedef struct Sfmedir__V1__Hello Sfmedir__V1__Hello;
+typedef struct Sfmedir__V1__MemoryOffer Sfmedir__V1__MemoryOffer;
 typedef struct Sfmedir__V1__MetadataEntry Sfmedir__V1__MetadataEntry;
 typedef struct Sfmedir__V1__RequestHeader Sfmedir__V1__RequestHeader;
 typedef struct Sfmedir__V1__Trailer Sfmedir__V1__Trailer;
@@ -50,10 +51,49 @@ struct  Sfmedir__V1__Hello
    * The number of open calls that the sender of this message accepts.
    */
   uint32_t maximum_streams;
+  /*
+   * Whether the sender of this message answers a MemoryOffer.
+   */
+  protobuf_c_boolean shares_memory;
 };
 #define SFMEDIR__V1__HELLO__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__hello__descriptor) \
-    , 0, 0, 0, 0, 0 }
+    , 0, 0, 0, 0, 0, 0 }
+
+
+/*
+ * Asks the peer for shared memory, through which the sender of this message then sends its bulk.
+ */
+struct  Sfmedir__V1__MemoryOffer
+{
+  ProtobufCMessage base;
+  /*
+   * The 16 random bytes in the name of the socket that waits for the memory.
+   */
+  ProtobufCBinaryData mailbox;
+  /*
+   * The 16 secret bytes that must come with the memory.
+   */
+  ProtobufCBinaryData token;
+  /*
+   * The other fields show whether both sides are on one machine, without a proxy between them.
+   */
+  /*
+   * The address and port of the client's socket.
+   */
+  char *client;
+  /*
+   * The kernel's number of the network namespace.
+   */
+  uint64_t network;
+  /*
+   * The start of the machine, since 1970.
+   */
+  uint64_t boot_nanoseconds;
+};
+#define SFMEDIR__V1__MEMORY_OFFER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__memory_offer__descriptor) \
+    , {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -195,6 +235,9 @@ struct  Sfmedir__V1__GoAway
 /* Sfmedir__V1__Hello methods */
 void   sfmedir__v1__hello__init
                      (Sfmedir__V1__Hello         *message);
+/* Sfmedir__V1__MemoryOffer methods */
+void   sfmedir__v1__memory_offer__init
+                     (Sfmedir__V1__MemoryOffer         *message);
 /* Sfmedir__V1__MetadataEntry methods */
 void   sfmedir__v1__metadata_entry__init
                      (Sfmedir__V1__MetadataEntry         *message);
@@ -216,6 +259,7 @@ void   sfmedir__v1__go_away__init
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__hello__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__memory_offer__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__metadata_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__request_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__trailer__descriptor;

@@ -375,6 +375,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var pseudonymised: Bool = false
   public var purpose: Purpose = Purpose(rawValue: 0)
   public var withOmissions: Bool = false
+  public var withStudies: Bool = false
   public var withApart: Bool = false
 
   public init() {}
@@ -383,7 +384,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
     ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
     pseudonymised: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
-    withOmissions: Bool = false, withApart: Bool = false
+    withOmissions: Bool = false, withStudies: Bool = false, withApart: Bool = false
   ) {
     self.filter = filter
     self.limit = limit
@@ -397,6 +398,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.pseudonymised = pseudonymised
     self.purpose = purpose
     self.withOmissions = withOmissions
+    self.withStudies = withStudies
     self.withApart = withApart
   }
 
@@ -414,6 +416,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&purpose, &c.purpose)
     try a.copy(&withOmissions, &c.with_omissions)
+    try a.copy(&withStudies, &c.with_studies)
     try a.copy(&withApart, &c.with_apart)
   }
 }
@@ -463,6 +466,7 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public var asOfMilliseconds: UInt64 = 0
   public var omittedFiles: UInt64 = 0
   public var omissions: [Omission] = []
+  public var studies: [SeriesEntry] = []
   public var coverage: AttributeCoverage?
   public var apart: [ApartSeries] = []
   public var apartCounts: ApartCounts?
@@ -471,8 +475,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public init(
     items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
     listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0,
-    omissions: [Omission] = [], coverage: AttributeCoverage? = nil, apart: [ApartSeries] = [],
-    apartCounts: ApartCounts? = nil
+    omissions: [Omission] = [], studies: [SeriesEntry] = [], coverage: AttributeCoverage? = nil,
+    apart: [ApartSeries] = [], apartCounts: ApartCounts? = nil
   ) {
     self.items = items
     self.next = next
@@ -481,6 +485,7 @@ public struct ListSeriesReply: WireMessage, Equatable {
     self.asOfMilliseconds = asOfMilliseconds
     self.omittedFiles = omittedFiles
     self.omissions = omissions
+    self.studies = studies
     self.coverage = coverage
     self.apart = apart
     self.apartCounts = apartCounts
@@ -495,6 +500,7 @@ public struct ListSeriesReply: WireMessage, Equatable {
     try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
     try a.copy(&omittedFiles, &c.omitted_files)
     try a.copy(&omissions, &c.omissions, &c.n_omissions)
+    try a.copy(&studies, &c.studies, &c.n_studies)
     try a.copy(&coverage, &c.coverage)
     try a.copy(&apart, &c.apart, &c.n_apart)
     try a.copy(&apartCounts, &c.apart_counts)

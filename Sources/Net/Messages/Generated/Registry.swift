@@ -18,6 +18,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   MirrorStatus.self,
   MirrorYear.self,
   Hello.self,
+  MemoryOffer.self,
   MetadataEntry.self,
   RequestHeader.self,
   Trailer.self,

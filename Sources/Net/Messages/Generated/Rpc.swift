@@ -8,17 +8,19 @@ public struct Hello: WireMessage, Equatable {
   public var streamWindowBytes: UInt32 = 0
   public var connectionWindowBytes: UInt32 = 0
   public var maximumStreams: UInt32 = 0
+  public var sharesMemory: Bool = false
 
   public init() {}
   public init(
     protocolVersion: UInt32 = 0, maximumFrameBytes: UInt32 = 0, streamWindowBytes: UInt32 = 0,
-    connectionWindowBytes: UInt32 = 0, maximumStreams: UInt32 = 0
+    connectionWindowBytes: UInt32 = 0, maximumStreams: UInt32 = 0, sharesMemory: Bool = false
   ) {
     self.protocolVersion = protocolVersion
     self.maximumFrameBytes = maximumFrameBytes
     self.streamWindowBytes = streamWindowBytes
     self.connectionWindowBytes = connectionWindowBytes
     self.maximumStreams = maximumStreams
+    self.sharesMemory = sharesMemory
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Hello>) { sfmedir__v1__hello__init(c) }
@@ -28,6 +30,36 @@ public struct Hello: WireMessage, Equatable {
     try a.copy(&streamWindowBytes, &c.stream_window_bytes)
     try a.copy(&connectionWindowBytes, &c.connection_window_bytes)
     try a.copy(&maximumStreams, &c.maximum_streams)
+    try a.copy(&sharesMemory, &c.shares_memory)
+  }
+}
+
+public struct MemoryOffer: WireMessage, Equatable {
+  public var mailbox: [UInt8] = []
+  public var token: [UInt8] = []
+  public var client: String = ""
+  public var network: UInt64 = 0
+  public var bootNanoseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    mailbox: [UInt8] = [], token: [UInt8] = [], client: String = "", network: UInt64 = 0,
+    bootNanoseconds: UInt64 = 0
+  ) {
+    self.mailbox = mailbox
+    self.token = token
+    self.client = client
+    self.network = network
+    self.bootNanoseconds = bootNanoseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MemoryOffer>) { sfmedir__v1__memory_offer__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MemoryOffer, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&mailbox, &c.mailbox)
+    try a.copy(&token, &c.token)
+    try a.copy(&client, &c.client)
+    try a.copy(&network, &c.network)
+    try a.copy(&bootNanoseconds, &c.boot_nanoseconds)
   }
 }
 
