@@ -238,6 +238,8 @@ public final class RunningNode: RunningDaemon {
     let settings = node.settings
     var configuration = settings.serverConfiguration(logger: node.logger)
     configuration.interceptors += service.interceptors
+    // Doors often run beside these two. Clouds are elsewhere.
+    configuration.limits.sharesMemory = [.imageOwner, .imageUser].contains(node.identity.role)
     configuration.auditor = node.auditLog.auditor
     let server = Server(
       configuration: configuration,

@@ -130,17 +130,25 @@ int sfm_local_port(int descriptor) {
   return ntohs(((struct sockaddr_in *)&storage)->sin_port);
 }
 
-void sfm_peer_name(int descriptor, char *text, size_t capacity) {
+static void write_name(int descriptor, int of_peer, char *text, size_t capacity) {
   struct sockaddr_storage storage;
   socklen_t length = sizeof storage;
   char host[64], service[8];
-  if (getpeername(descriptor, (struct sockaddr *)&storage, &length) ||
+  if ((of_peer ? getpeername : getsockname)(descriptor, (struct sockaddr *)&storage, &length) ||
       getnameinfo((struct sockaddr *)&storage, length, host, sizeof host, service, sizeof service,
                   NI_NUMERICHOST | NI_NUMERICSERV)) {
     snprintf(text, capacity, "unknown");
     return;
   }
   snprintf(text, capacity, storage.ss_family == AF_INET6 ? "[%s]:%s" : "%s:%s", host, service);
+}
+
+void sfm_peer_name(int descriptor, char *text, size_t capacity) {
+  write_name(descriptor, 1, text, capacity);
+}
+
+void sfm_own_name(int descriptor, char *text, size_t capacity) {
+  write_name(descriptor, 0, text, capacity);
 }
 
 void sfm_close(int descriptor) { close(descriptor); }

@@ -70,6 +70,9 @@ open class ByteTransport {
   /// Whether the peer has a verified certificate for this host name or IP address.
   package func peerHasName(_ name: String) -> Bool { false }
 
+  /// Returns what shows whether the peer is a process of this machine, or nil if it is none.
+  package func localPlace(isClient: Bool) -> LocalPlace? { nil }
+
   // MARK: input
 
   /// Stops or resumes reading: back-pressure for protocols without flow control of their own.

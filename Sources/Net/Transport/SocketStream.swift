@@ -40,9 +40,16 @@ class SocketStream {
   ///
   /// - Parameter more: whether others follow at once.
   func write(_ bytes: UnsafeRawBufferPointer, more: Bool) -> Outcome {
-    unsent += bytes
-    let outcome = send()
-    return outcome == .wantsWrite ? .done(1) : outcome
+    var sent = 0
+    if unsent.isEmpty {
+      let flags = Int32(MSG_NOSIGNAL | (more ? MSG_MORE : 0))
+      sent = Glibc.send(descriptor, bytes.baseAddress, bytes.count, flags)
+    }
+    if sent < 0, case let failure = Self.failure(or: .wantsWrite), failure != .wantsWrite {
+      return failure
+    }
+    unsent += bytes.dropFirst(max(0, sent))
+    return .done(1)
   }
 
   /// Sends the bytes that were kept.

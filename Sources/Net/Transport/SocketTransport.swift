@@ -64,9 +64,13 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   override var isResumed: Bool { tls?.isResumed == true }
 
   /// The peer's address and port.
-  static func peerName(_ descriptor: Int32) -> String {
+  static func peerName(_ descriptor: Int32) -> String { name(of: descriptor, by: sfm_peer_name) }
+
+  private static func name(
+    of descriptor: Int32, by read: (Int32, UnsafeMutablePointer<CChar>, Int) -> Void
+  ) -> String {
     var name = [CChar](repeating: 0, count: 80)
-    sfm_peer_name(descriptor, &name, name.count)
+    read(descriptor, &name, name.count)
     return String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
   }
 
@@ -340,6 +344,15 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     isEstablished && tls?.peerHasName(name) == true
   }
 
+  override func localPlace(isClient: Bool) -> LocalPlace? {
+    let own = Self.name(of: descriptor, by: sfm_own_name)
+    guard isEstablished, host(in: own) == host(in: name),
+      case let network = sfm_network_number(descriptor), network != 0
+    else { return nil }
+    return LocalPlace(
+      client: isClient ? own : name, network: network, bootNanoseconds: sfm_boot_nanoseconds())
+  }
+
   override var peerKey: PeerKey? {
     guard let tls, let end = tls.peerExpiresAtMilliseconds else { return nil }
     return PeerKey(digest: tls.peerKey, expiresAtMilliseconds: end)
@@ -353,6 +366,9 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
 
 /// The IP address of a socket's peer, without its port.
 package func peerHost(of descriptor: Int32) -> String {
-  let name = SocketTransport.peerName(descriptor)
-  return name[..<(name.lastIndex(of: ":") ?? name.endIndex)].filter { $0 != "[" && $0 != "]" }
+  host(in: SocketTransport.peerName(descriptor))
+}
+
+private func host(in name: String) -> String {
+  name[..<(name.lastIndex(of: ":") ?? name.endIndex)].filter { $0 != "[" && $0 != "]" }
 }

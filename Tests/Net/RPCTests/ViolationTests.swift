@@ -45,6 +45,9 @@ import Testing
     ),
     ("far more than announced", frame(99, length: .max), "unknown frame type 99"),
     ("a second hello", helloFrame(), "a second hello"),
+    ("an offer of memory", frame(16), "an offer of memory that is not allowed"),
+    ("memory without an offer", frame(17), "an answer without an offer of memory"),
+    ("bulk without memory", frame(18, stream: 1, eight), "bulk outside the shared memory"),
     ("an invalid header", frame(header, stream: 1, [0xff]), "header frame: the bytes are not"),
     (
       "a method that is not UTF-8", frame(header, stream: 1, [0x0a, 2, 0xff, 0xfe]),

@@ -46,6 +46,8 @@ int sfm_connect_result(int descriptor);
 int sfm_local_port(int descriptor);
 /// Writes the peer's address and port, or "unknown".
 void sfm_peer_name(int descriptor, char *_Nonnull text, size_t capacity);
+/// Writes the socket's own address and port, or "unknown".
+void sfm_own_name(int descriptor, char *_Nonnull text, size_t capacity);
 void sfm_close(int descriptor);
 /// Ends the output. Input can still be read.
 void sfm_shutdown_writing(int descriptor);

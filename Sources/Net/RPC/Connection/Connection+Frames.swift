@@ -23,7 +23,7 @@ extension Connection {
   func writeBulk(
     _ stream: UInt32, _ flags: UInt8, _ bytes: [UInt8], _ start: Int, _ count: Int
   ) {
-    assert(sendCredit >= 0, "\(count) bytes leave a credit of \(sendCredit)")
+    assert(sendCredit >= count, "\(count) bytes with a credit of \(sendCredit)")
     if count < 4096 {
       let target = room(.bulk, flags, stream, count)
       bytes.withUnsafeBytes {
@@ -69,7 +69,7 @@ extension Connection {
       maximumFrameBytes: UInt32(limits.maximumFrameBytes),
       streamWindowBytes: UInt32(limits.streamWindowBytes),
       connectionWindowBytes: UInt32(limits.connectionWindowBytes),
-      maximumStreams: UInt32(limits.maximumStreams))
+      maximumStreams: UInt32(limits.maximumStreams), sharesMemory: sharesMemory)
     hello.encode { room(.hello, 0, 0, $0) }
   }
 

@@ -23,8 +23,8 @@ final class Connection: @unchecked Sendable {
   var network = ""
   let transport: ByteTransport
   let logger: Logger
-  private var decoder: FrameDecoder
-  private(set) var peer: Identity?
+  var decoder: FrameDecoder
+  var peer: Identity?
   var peerHello: Hello?
   var streams = StreamTable()
   private var streamsInTurn = TurnQueue()
@@ -39,6 +39,7 @@ final class Connection: @unchecked Sendable {
   private var creditCame = false
   private var handshakeTimer: TimerID?
   var watch = ConnectionWatch()
+  var memory = ConnectionMemory()
 
   /// Called when both sides have sent hello.
   var onReady: ((Identity?) -> Void)?
@@ -83,7 +84,7 @@ final class Connection: @unchecked Sendable {
 
   // MARK: receiving
 
-  private func receiving(_ body: () throws(ProtocolViolation) -> Void) {
+  func receiving(_ body: () throws(ProtocolViolation) -> Void) {
     watch.receivedSinceLook = true
     do {
       try body()
@@ -334,13 +335,17 @@ final class Connection: @unchecked Sendable {
       stream.removeFirstOutgoing()
       return true
     }
-    let count = min(remaining, credit, limits.bulkPieceBytes, peerMaximumFrameBytes)
+    var count = min(remaining, credit, peerMaximumFrameBytes)
     // Small pieces of credit would lead to many small frames.
     guard count > 0, count == remaining || count >= 4096 else { return false }
+    // A piece in shared memory delays no other call, so it may be large.
+    if !share(stream.id, count == remaining ? flags : 0, first.bytes, first.sentBytes, count) {
+      count = min(count, limits.bulkPieceBytes)
+      writeBulk(stream.id, count == remaining ? flags : 0, first.bytes, first.sentBytes, count)
+      noteUnshared(count)
+    }
     charge(stream, count)
-    let isLast = count == remaining
-    writeBulk(stream.id, isLast ? flags : 0, first.bytes, first.sentBytes, count)
-    if isLast { stream.removeFirstOutgoing() } else { stream.advanceFirst(by: count) }
+    if count == remaining { stream.removeFirstOutgoing() } else { stream.advanceFirst(by: count) }
     return true
   }
 
@@ -407,12 +412,13 @@ final class Connection: @unchecked Sendable {
     transport.close()
   }
 
-  private func finishClosing(_ error: RPCError) {
+  func finishClosing(_ error: RPCError) {
     guard !isClosed else { return }
     phase = .closed
     transport.owner = nil
     loop.cancel(handshakeTimer)
     stopWatching()
+    memory = ConnectionMemory()
     streamsInTurn.removeAll()
     for stream in streams.removeAll() { endStream(stream, error, aborted: true) }
     onClosed?(error)
@@ -422,35 +428,6 @@ final class Connection: @unchecked Sendable {
     onClosed = nil
     admit = nil
   }
-}
-
-extension Connection: TransportOwner {
-  func transportIsReady(_ peerURI: String?) {
-    peer = peerURI.flatMap(Identity.init(uri:))
-    if let peerURI, peer == nil {
-      cut(
-        RPCError(.handshakeFailed, "'\(peerURI)' is not sfmedir://CLUSTER/SITE/ROLE/NAME"))
-      return
-    }
-    if let refusal = refusalOfKey ?? admit?(peer) {
-      closeWithGoAway(refusal)
-      return
-    }
-    sendHello()
-  }
-
-  func transportReceived(_ bytes: UnsafeRawBufferPointer) {
-    receiving { () throws(ProtocolViolation) in try decoder.push(bytes, self) }
-  }
-
-  var transportWantsFilling: Bool { decoder.wantsFilling }
-
-  func transportFill(_ read: (UnsafeMutableRawBufferPointer) -> Int) {
-    receiving { () throws(ProtocolViolation) in try decoder.fill(self, read) }
-  }
-
-  func transportHasRoom() { pump() }
-  func transportClosed(_ error: TransportError) { finishClosing(RPCError(error)) }
 }
 
 extension Connection: FrameSink {
@@ -490,6 +467,9 @@ extension Connection: FrameSink {
     case .pong where header.stream != 0: streams[header.stream]?.endOldestPing(isAnswered: true)
     case .pong: watch.pingIsOut = false
     case .goAway: try receiveGoAway(header, payload)
+    case .memoryOffer: try receive(decode(header, payload) as MemoryOffer)
+    case .memoryAnswer: try receiveMemoryAnswer()
+    case .sharedBulk: try receiveSharedBulk(header, payload)
     }
   }
 }

@@ -15,6 +15,8 @@ public struct ConnectionLimits: Sendable {
   /// The most bytes of bulk data, such as a file's content, that are sent in one RPC frame. Larger
   /// data are cut into several frames, so that a small call waits behind one such frame only.
   public var bulkPieceBytes = 128 << 10
+  /// Whether a server and its clients on the same machine pass bulk data through shared memory.
+  public var sharesMemory = false
   /// The limit for a connection's queue of unsent bytes. When the queue reaches it, calls wait
   /// before they add more output.
   public var outputHighWaterBytes = 256 << 10

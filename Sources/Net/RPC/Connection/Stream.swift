@@ -435,7 +435,8 @@ final class Stream: @unchecked Sendable {
         endCollecting(RPCError(.invalidArgument, Self.short(target)))
         return
       }
-      guard copy(bytes, into: target) else { return }
+      if target.adopt(bytes) { break }
+      guard bytes.withUnsafeBytes({ copy($0, into: target) }) else { return }
     }
     if target.remaining == 0 || target.isPaused {
       endCollecting(nil)
@@ -450,14 +451,14 @@ final class Stream: @unchecked Sendable {
 
   private func collect(_ payload: FramePayload, into target: BulkCollector, _ charge: Int) {
     returnCredit(charge)
-    // The array is empty if the bytes are in the collector already.
-    guard copy(payload.array, into: target) else { return }
+    // There are no bytes if they are in the collector already.
+    guard (try? payload.withBytes { copy($0, into: target) }) == true else { return }
     if target.remaining == 0 || target.isPaused || inboundEnded { endCollecting(nil) }
   }
 
   /// Copies bytes into the collector. Returns false, and gives the reader an error, if there are
   /// more than announced.
-  private func copy(_ bytes: [UInt8], into target: BulkCollector) -> Bool {
+  private func copy(_ bytes: UnsafeRawBufferPointer, into target: BulkCollector) -> Bool {
     guard bytes.count <= target.remaining else {
       endCollecting(
         RPCError(
@@ -466,7 +467,7 @@ final class Stream: @unchecked Sendable {
     }
     guard !bytes.isEmpty else { return true }
     _ = target.withRoom(bytes.count) { room in
-      room.copyBytes(from: bytes)
+      room.copyMemory(from: bytes)
       return bytes.count
     }
     return true

@@ -29,6 +29,14 @@ final class BulkCollector {
     return bytes
   }
 
+  /// Takes an array that has all announced bytes, without a copy. Returns false for any other.
+  func adopt(_ all: [UInt8]) -> Bool {
+    guard filled == 0, all.count == expected else { return false }
+    bytes = all
+    filled = expected
+    return true
+  }
+
   /// Lets `body` write at most `count` bytes. It returns how many it wrote.
   func withRoom(_ count: Int, _ body: (UnsafeMutableRawBufferPointer) -> Int) -> Int {
     precondition(count <= remaining, "room for \(count) bytes, but \(remaining) remain")

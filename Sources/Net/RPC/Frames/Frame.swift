@@ -12,6 +12,9 @@ package enum FrameType: UInt8, Sendable {
   case ping = 7
   case pong = 8
   case goAway = 9
+  case memoryOffer = 16
+  case memoryAnswer = 17
+  case sharedBulk = 18
 }
 
 /// The twelve bytes before the payload of each RPC frame: its length, type, flags and stream.
