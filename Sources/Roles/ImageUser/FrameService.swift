@@ -68,8 +68,9 @@ struct FrameService {
     }
     if isThumbnail, let object = cache.folder.object(of: id), cache.folder.has(name(in: object)),
       case let file = try await access.fetch(id, withContent: false),
-      let frame = await cache.folder.read(name(in: file.view.id), key: file.description.cacheKey)
-        .flatMap(Frame.init)
+      let frame = await cache.folder.readAndKeep(
+        name(in: file.view.id), key: file.description.cacheKey
+      ).flatMap(Frame.init)
     {
       try await user.accessReporter.note([id], of: file.view, access)
       return frame

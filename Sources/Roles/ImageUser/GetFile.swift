@@ -24,6 +24,8 @@ extension ImageUser {
       user: self, context: call.context, purpose: request.purpose,
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, use: request.recent ? .export : .exact
     )
+    // The position of the first file that the audit lacks.
+    var unaudited = 1
     while !rest.isEmpty {
       let batch: SealedBatch
       do {
@@ -48,8 +50,15 @@ extension ImageUser {
           }
         } catch  where rest.startIndex > 0 { return }
         defer { opened.memory?.leave() }
-        if rest.startIndex > 0 { call.context.audit(files: [fetched.file.fileID]) }
+        let isAudited = rest.startIndex < unaudited
+        if !isAudited { call.context.audit(files: [fetched.file.fileID]) }
         rest.removeFirst()
+        if !isAudited || rest.startIndex == 1 {
+          // Each entry of the audit costs a flush, so it also names the files that follow.
+          let following = await access.admittedRun(of: rest)
+          call.context.audit(files: following.map(\.bytes))
+          unaudited = rest.startIndex + following.count
+        }
         try await call.send(
           GetFileHeader(
             fileID: fetched.file.fileID, site: opened.view.record.site, metadata: metadata,

@@ -214,6 +214,7 @@ public final class ImageUser: Sendable {
   public func start(on workers: Workers) {
     workers.start(Worker("index", every: .seconds(5), wakeOn: cache.reviewWakeup)) { [self] in
       openFrames.removeExpired()
+      cache.folder.removeExpired()
       _ = try await heads(of: followMasters())
       await research?.follow()
       try await raiseAlarms()

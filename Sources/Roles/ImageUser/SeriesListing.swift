@@ -26,6 +26,7 @@ struct SeriesListing {
   /// The size of a message with several items. A series with long reports gets one of its own.
   private static let maximumReplyBytes = 256 << 10
   private static let maximumFeatures = 256
+  private static let maximumStudies = 32
 
   private init(
     call: ServerCall<ListSeriesRequest, ListSeriesReply>, request: ListSeriesRequest,
@@ -54,8 +55,8 @@ struct SeriesListing {
         maximumAgeMilliseconds: request.maximumAgeMilliseconds,
         use: request.recent ? .glance : .exact)
     }
-    func condition(_ access: CaseAccess) throws -> Condition {
-      var filter = request.filter ?? SeriesFilter()
+    func condition(_ access: CaseAccess, of given: SeriesFilter? = nil) throws -> Condition {
+      var filter = given ?? request.filter ?? SeriesFilter()
       filter.consented = access.purpose != .care && !access.listsHeld
       let condition = try user.condition(filter)
       return site.map { condition.narrowed(toSite: $0) } ?? condition
@@ -77,6 +78,7 @@ struct SeriesListing {
     } else {
       try await listing.add(subjects, at: site, in: scope)
     }
+    if request.withStudies { try await listing.addStudies { try condition(own, of: $0) } }
     if request.withOmissions, listing.reply.next == 0 {
       try await listing.omitWithoutForm(
         ResearchGaps(for: own)?.filesOfAbsentSeries(request) ?? 0)
@@ -114,6 +116,27 @@ struct SeriesListing {
       reply.next = next
     }
     if request.withCounts { reply.counts = try await index.counts(meeting: condition) }
+  }
+
+  /// Adds all series of the listed studies if they are few, which saves the caller a second call.
+  private mutating func addStudies(_ condition: (SeriesFilter) throws -> Condition) async throws {
+    let centrals = reply.items.compactMap {
+      if case .series(let entry) = $0.item { entry.central } else { nil }
+    }
+    let uids = Set(centrals.compactMap(\.metadata?.dicom?.studyUid))
+    guard reply.next == 0, reply.items.count == numbers.count, !isAboutFiles,
+      (1...Self.maximumStudies).contains(uids.count),
+      let named = try? condition(SeriesFilter(names: uids.sorted()))
+    else { return }
+    let rows = try await view.series(
+      meeting: view.narrowed(named, to: []), limit: CatalogueView.pageRows)
+    let all = rows.map(\.entry).filter { view.access.admits($0.central ?? FileEntry()) }
+    guard rows.count < CatalogueView.pageRows,
+      all.reduce(0, { $0 + $1.encodedByteCount }) <= Self.maximumReplyBytes
+    else { return }
+    reply.studies = all
+    let listed = Set(centrals.map(\.fileID))
+    call.context.audit(files: all.compactMap(\.central?.fileID).filter { !listed.contains($0) })
   }
 
   private mutating func add(_ apart: ApartSearch) async throws {

@@ -54,7 +54,7 @@ package struct Library: Sendable {
   /// the person's own site, or else the site that stored its series first. So no site can add
   /// series to the study of another one.
   package func series(ofStudies uids: [String]) async throws -> [String: [SeriesEntry]] {
-    var found: [String: [SeriesEntry]] = [:]
+    var listed: [SeriesEntry] = []
     let named = uids.filter { $0.utf8.count <= SearchQuery.nameBytes }
     let longest = named.reduce(64) { max($0, $1.utf8.count) }
     let count = SearchQuery.nameBytes / longest
@@ -67,12 +67,17 @@ package struct Library: Sendable {
         request.filter?.sites = [self.site.person.site]
         reply = try await site.list(request)
       }
-      for entry in reply.series.reversed() {
-        guard let uid = Instance(entry.central)?.dicom.studyUid, some.contains(uid) else {
-          continue
-        }
-        found[uid, default: []].append(entry)
-      }
+      listed += reply.series.filter { some.contains(Instance($0.central)?.dicom.studyUid ?? "") }
+    }
+    return studies(in: listed)
+  }
+
+  /// Groups a listing by the UIDs of its studies, as ``series(ofStudies:)`` does.
+  func studies(in listed: [SeriesEntry]) -> [String: [SeriesEntry]] {
+    var found: [String: [SeriesEntry]] = [:]
+    for entry in listed.reversed() {
+      guard let uid = Instance(entry.central)?.dicom.studyUid else { continue }
+      found[uid, default: []].append(entry)
     }
     return found.mapValues { series in
       let sites = series.map { CaseSummary($0).site }

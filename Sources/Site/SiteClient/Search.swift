@@ -67,21 +67,23 @@ package struct Search {
 
   private mutating func scan() async throws {
     let rows = min(Self.rowsAtOnce, 4 * (min(query.page.upperBound, Self.rowsAtOnce) + 1))
-    var request = ListSeriesRequest(filter: query.filter, limit: UInt32(rows))
+    var request = ListSeriesRequest(filter: query.filter, limit: UInt32(rows), withStudies: true)
     // Seeded hashes of 64 bits take a tenth of the memory of UIDs.
     var seen: Set<Int> = []
     repeat {
       let page = try await library.site.list(request)
       let uids = page.series.compactMap { Instance($0.central)?.dicom.studyUid }
-      try await add(studies: uids.filter { seen.insert($0.hashValue).inserted })
+      try await add(studies: uids.filter { seen.insert($0.hashValue).inserted }, in: page.studies)
       request.after = page.next
       request.limit = UInt32(Self.rowsAtOnce)
       guard seen.count <= Self.maximumStudies else { throw Self.tooWide }
     } while request.after != 0 && !isFull
   }
 
-  private mutating func add(studies uids: [String]) async throws {
-    let studies = try await library.series(ofStudies: uids)
+  /// Adds the matches in these studies. `listed` has all their series, or is empty.
+  private mutating func add(studies uids: [String], in listed: [SeriesEntry] = []) async throws {
+    let studies =
+      listed.isEmpty ? try await library.series(ofStudies: uids) : library.studies(in: listed)
     if query.level == .study { answered = [] }
     var rows: [Match] = []
     for study in uids.compactMap({ studies[$0] }) {

@@ -165,6 +165,37 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func aFileThatWasJustReadIsInMemoryUntilItsErasure() async throws {
+    let fixture = try await UserFixture.caching()
+    let id = try await fixture.store(scan(1, patient: 1))
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    let file = try await fixture.get(id.bytes).file
+    _ = try await fixture.get(id.bytes)
+    for path in try fixture.cachedFiles where path.hasSuffix(".verified") {
+      try Runtime.disk.write([0], to: path)
+    }
+    let fetches = fixture.fetches
+    #expect(try await fixture.get(id.bytes).file == file && fixture.fetches == fetches)
+    try await fixture.network.erase([id.bytes])
+    _ = try await fixture.user.purge(erasuresOf: ["main"])
+    #expect(fixture.user.cache.folder.recentBytes == 0)
+    await fixture.stop()
+  }
+
+  @Test func theAuditNamesNoFileBeyondOneThatIsGone() async throws {
+    let fixture = try await UserFixture.caching()
+    var ids: [FileID] = []
+    for number in 1...4 { ids.append(try await fixture.store(scan(number, patient: number))) }
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    for id in ids { _ = try await fixture.get(id.bytes) }
+    let access = CaseAccess(user: fixture.user, context: .background(seconds: 100))
+    #expect(await access.admittedRun(of: ids[...]) == ids)
+    try await fixture.remove(ids[2])
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    #expect(await access.admittedRun(of: ids[...]) == Array(ids[..<2]))
+    await fixture.stop()
+  }
+
   @Test func anAnswerThatAChangeHasOvertakenIsNotKept() async throws {
     let fixture = try await UserFixture.caching()
     let id = try await fixture.store(scan(1, patient: 1))

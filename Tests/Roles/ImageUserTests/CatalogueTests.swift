@@ -57,6 +57,20 @@ extension UserFixture {
 
 /// Lists and searches by what is known about a series.
 @Suite(.calls) struct CatalogueTests {
+  @Test func aShortListHasAllSeriesOfItsStudies() async throws {
+    let fixture = try UserFixture()
+    let first = try await fixture.store(scan(1, patient: 1, [.modality: "CT"]))
+    let second = try await fixture.store(scan(2, patient: 1, [.seriesUID: "1.3.9"]))
+    try await fixture.store(scan(3, patient: 2))
+    let call = try await fixture.client.open(ImageUserMethods.listSeries, fixture.options)
+    try await call.sendLast(
+      ListSeriesRequest(filter: SeriesFilter(ids: [first.bytes]), withStudies: true))
+    let reply = try await call.receiveOnly()
+    #expect(reply.items.map(\.series?.central?.fileID) == [first.bytes])
+    #expect(Set(reply.studies.map(\.central?.fileID)) == [first.bytes, second.bytes])
+    await fixture.stop()
+  }
+
   /// An axial CT with a report, a sagittal CT, an axial MR and a PNG file.
   private func hospital() async throws -> UserFixture {
     let fixture = try UserFixture()

@@ -36,6 +36,8 @@ final class CacheFolder: Sendable {
   private struct State {
     var folders: [ObjectID: Folder] = [:]
     var objects: [FileID: ObjectID] = [:]
+    /// Invariant: `folders` has each of its entries.
+    var recent = RecentEntries()
     var usage = Usage()
     var uses: UInt64 = 0
     var pausedUntil = Instant.now
@@ -47,8 +49,14 @@ final class CacheFolder: Sendable {
       usage.bytes += growth
       if name.part == CacheFolder.viewedMark { folder.isViewed = true }
       folders[name.object] = folder
+      recent.remove(name)
       if let file = name.file { objects[file] = name.object }
       use(name.object)
+    }
+
+    mutating func hit(_ object: ObjectID) {
+      usage.hits += 1
+      use(object)
     }
 
     mutating func use(_ object: ObjectID) {
@@ -138,7 +146,16 @@ final class CacheFolder: Sendable {
   func read(_ name: Name, _ range: Range<Int>? = nil, key: SecretBytes, isUse: Bool = true) async
     -> [UInt8]?
   {
+    await read(name, range, key: key, isUse: isUse, isKept: false)
+  }
+
+  private func read(_ name: Name, _ range: Range<Int>?, key: SecretBytes, isUse: Bool, isKept: Bool)
+    async -> [UInt8]?
+  {
     guard let size = sizeBytes(of: name) else { return nil }
+    if isUse, let bytes = recent(name, key: key) {
+      return range.map { Array(bytes[$0.clamped(to: bytes.indices)]) } ?? bytes
+    }
     var bytes: [UInt8]?
     do {
       bytes = try await blocking { [path] in
@@ -158,12 +175,31 @@ final class CacheFolder: Sendable {
       return nil
     }
     guard isUse else { return bytes }
-    state.withLock {
-      $0.usage.hits += 1
-      $0.use(name.object)
+    state.withLock { state in
+      state.hit(name.object)
+      guard isKept, state.folders[name.object]?.sizes[name] != nil else { return }
+      state.recent.keep(bytes, as: name, key: key, at: .now)
     }
     return bytes
   }
+
+  /// Opens an entry that people may soon ask for again, and keeps it in memory for a moment.
+  func readAndKeep(_ name: Name, key: SecretBytes) async -> [UInt8]? {
+    await read(name, nil, key: key, isUse: true, isKept: true)
+  }
+
+  private func recent(_ name: Name, key: SecretBytes) -> [UInt8]? {
+    state.withLock { state in
+      let bytes = state.recent.bytes(of: name, key: key, at: .now)
+      if bytes != nil { state.hit(name.object) }
+      return bytes
+    }
+  }
+
+  /// The memory of the entries that were read last.
+  var recentBytes: Int { state.withLock { $0.recent.sizeBytes } }
+
+  func removeExpired() { state.withLock { $0.recent.removeExpired(at: .now) } }
 
   /// Seals and writes the entries.
   ///
@@ -238,6 +274,7 @@ final class CacheFolder: Sendable {
     state.withLock { state in
       guard let folder = state.folders.removeValue(forKey: object) else { return }
       state.usage.bytes -= folder.bytes
+      for name in folder.sizes.keys { state.recent.remove(name) }
       for file in folder.sizes.keys.compactMap(\.file) where state.objects[file] == object {
         state.objects[file] = nil
       }

@@ -165,6 +165,27 @@ struct CaseAccess: Sendable {
     return (view, permit)
   }
 
+  /// Returns the first of these files, as long as their records are in memory and admit them. They
+  /// are at most 32, with 16 MiB. The result is no permit, because it may be outdated.
+  func admittedRun(of ids: ArraySlice<FileID>) async -> [FileID] {
+    var run: [FileID] = []
+    var room: UInt64 = 16 << 20
+    var admitted: CaseView?
+    for id in ids.prefix(32) {
+      guard let (file, view) = user.cache.known.withLock({ $0.file(id) }),
+        file.sealedBytes <= room, !view.hidden.contains(file.number)
+      else { break }
+      // Only for research does the gate tell the files of an object apart.
+      if view !== admitted || purpose == .research {
+        guard (try? await permit(for: file, in: view)) != nil else { break }
+      }
+      admitted = view
+      room -= file.sealedBytes
+      run.append(id)
+    }
+    return run
+  }
+
   /// Fetches and opens the description of a file and, if requested, its content.
   func fetch(_ id: FileID, withContent: Bool) async throws -> CaseFile {
     let batch = try await reader.batch([id], withContents: withContent)

@@ -91,7 +91,7 @@ struct ObjectReader: Sendable {
     let revision = fetched.revision ?? access.firstRevision
     defer { if access.use.isViewed { cache.folder.noteViewed(view.id) } }
     if !file.isLarge(for: user.limits.wholeFileBytes), cache.folder.has(name),
-      let bytes = await cache.folder.read(name, key: file.cacheKey)
+      let bytes = await cache.folder.readAndKeep(name, key: file.cacheKey)
     {
       return .whole(bytes)
     }
