@@ -186,7 +186,7 @@ package.targets += layer(
   .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom", "DicomWeb", "TestScheduling"]),
   .testTarget(name: "InferenceTests", dependencies: ["Base", "Inference", "Similarity",
     "TestScheduling"]),
-  .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging", "TestScheduling"]),
+  .testTarget(name: "ImagingTests", dependencies: ["Base", "Dicom", "Imaging", "TestScheduling"]),
   .testTarget(name: "PictureReadingTests", dependencies: ["Base", "CArchive", "Dicom",
     "ImageTestSupport", "Imaging", "Messages", "PictureReading", "RPC", "Similarity",
     "TestScheduling", "TestSupport"]),
