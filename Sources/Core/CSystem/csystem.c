@@ -106,5 +106,24 @@ __attribute__((weak)) const char sfm_commit[] = "";
 const char *sfm_build_commit(void) { return sfm_commit; }
 
 const void *sfm_find_bytes(const void *bytes, size_t count, const void *needle, size_t length) {
-  return memmem(bytes, count, needle, length);
+  const uint8_t *text = bytes, *wanted = needle;
+  size_t at = 0;
+#if defined(__x86_64__)
+  // Compares three bytes of the needle at 32 places at once. memmem takes over after many false
+  // hits, so the time stays linear.
+  typedef uint8_t lanes __attribute__((vector_size(16), aligned(1), may_alias));
+  typedef char signs __attribute__((vector_size(16)));
+  const size_t middle = length / 2, last = length - 1;
+  for (size_t hits = 0; length > 0 && at + last + 32 <= count && hits < 256; at += 32) {
+    lanes any = {0};
+    for (const uint8_t *from = text + at; from < text + at + 32; from += sizeof any)
+      any |= (*(const lanes *)from == wanted[0]) & (*(const lanes *)(from + last) == wanted[last]) &
+             (*(const lanes *)(from + middle) == wanted[middle]);
+    if (!__builtin_ia32_pmovmskb128((signs)any)) continue;
+    const void *found = memmem(text + at, last + 32, needle, length);
+    if (found) return found;
+    hits++;
+  }
+#endif
+  return memmem(text + at, count - at, needle, length);
 }
