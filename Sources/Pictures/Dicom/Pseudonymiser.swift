@@ -24,6 +24,13 @@ public struct Pseudonymiser: Sendable {
   public func pseudonymise(_ file: [UInt8]) throws(StaysAtSite) -> Pseudonymised {
     let object: DicomObject
     do { object = try DicomObject(file) } catch { throw .unparsable(error) }
+    return try pseudonymise(file, parsedAs: object)
+  }
+
+  /// Does the same for a file that is parsed already.
+  package func pseudonymise(_ file: [UInt8], parsedAs object: DicomObject) throws(StaysAtSite)
+    -> Pseudonymised
+  {
     let original = object.summary
     let family = DicomUID.storageFamily(of: original.classUID)
     if family == DicomUID.reportFamily { throw .report }

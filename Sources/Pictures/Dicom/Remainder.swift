@@ -1,4 +1,5 @@
 import Base
+import Glibc
 
 /// Makes and applies remainders: the difference between an original file and its pseudonymised form
 /// for other sites.
@@ -36,21 +37,42 @@ public enum Remainder {
   public static func apply(_ remainder: [UInt8], to file: [UInt8]) -> [UInt8]? {
     guard let steps = steps(of: remainder) else { return nil }
     var original = [UInt8]()
+    original.reserveCapacity(file.count + steps.count)
+    return follow(steps, in: file) { original += $0 } ? original : nil
+  }
+
+  /// Whether ``apply(_:to:)`` gives exactly `original`. It makes no copy of the file.
+  public static func rebuilds(_ original: [UInt8], with remainder: [UInt8], from file: [UInt8])
+    -> Bool
+  {
+    guard let steps = steps(of: remainder) else { return false }
+    var rest = original[...]
+    var isEqual = true
+    let isWellFormed = follow(steps, in: file) { piece in
+      isEqual = isEqual && piece.hasBytes(of: rest.prefix(piece.count))
+      rest = rest.dropFirst(piece.count)
+    }
+    return isWellFormed && isEqual && rest.isEmpty
+  }
+
+  /// Passes the pieces of the original to `take`, in order. Returns false if a step is malformed.
+  private static func follow(_ steps: [UInt8], in file: [UInt8], take: (ArraySlice<UInt8>) -> Void)
+    -> Bool
+  {
     var position = 0
     var copied = 0
-    original.reserveCapacity(file.count + steps.count)
     while position < steps.count {
       guard let own = Int(bigEndian: steps, at: position),
         let offset = Int(bigEndian: steps, at: position + 8),
         let count = Int(bigEndian: steps, at: position + 16), min(own, offset, count) >= 0,
         own <= steps.count - position - stepBytes, count <= file.count - max(offset, copied)
-      else { return nil }
+      else { return false }
       position += stepBytes + own
       copied += count
-      original += steps[position - own..<position]
-      original += file[offset..<offset + count]
+      take(steps[position - own..<position])
+      take(file[offset..<offset + count])
     }
-    return original
+    return true
   }
 
   /// Returns the start of an original file from its remainder alone (the bytes that its
@@ -67,5 +89,18 @@ public enum Remainder {
     guard remainder.count > 1, remainder[0] == version else { return nil }
     let (steps, failure) = Deflate.expand(remainder[1...], limit: Deflate.maximumBytes)
     return failure == nil ? steps : nil
+  }
+}
+
+extension ArraySlice<UInt8> {
+  /// Compares bytes with memcmp(3), because `==` compares byte by byte.
+  fileprivate func hasBytes(of other: Self) -> Bool {
+    withUnsafeBytes { own in
+      other.withUnsafeBytes { other in
+        guard own.count == other.count else { return false }
+        guard let first = own.baseAddress, let second = other.baseAddress else { return true }
+        return memcmp(first, second, own.count) == 0
+      }
+    }
   }
 }

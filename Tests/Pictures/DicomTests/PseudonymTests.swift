@@ -8,6 +8,10 @@ import Testing
   private func checked(_ file: [UInt8]) throws -> DicomObject {
     let result = try pseudonymiser.pseudonymise(file)
     #expect(Remainder.apply(result.remainder, to: result.file) == file)
+    for given in [file, file + [0], Array(file.dropLast())] {
+      let rebuilds = Remainder.rebuilds(given, with: result.remainder, from: result.file)
+      #expect(rebuilds == (given == file))
+    }
     for secret in ["MILLER", "1.2.777", "20240301", "19600302"] {
       #expect(result.file.firstRange(of: Array(secret.utf8)) == nil)
     }
@@ -112,6 +116,7 @@ import Testing
         wrong[index] ^= byte
         let remainder = Array(result.remainder[..<1]) + Deflate.compress(wrong)
         #expect(Remainder.apply(remainder, to: result.file) != original)
+        #expect(!Remainder.rebuilds(original, with: remainder, from: result.file))
       }
     }
   }

@@ -10,8 +10,6 @@ public struct IncomingFile: Sendable {
   /// The file's bytes, or only the first stripe of a spooled file.
   let bytes: [UInt8]
   let spooled: SpooledFile?
-  /// SHA-256 of the file.
-  public let digest: [UInt8]
   /// Whether the file is deflated DICOM. Preparing it then inflates it, which may take seconds even
   /// if the file is small.
   public let isDeflated: Bool
@@ -43,7 +41,6 @@ public struct IncomingFile: Sendable {
     do { try self.labels.checkAsChange() } catch { throw .unusableLabels(error.description) }
     self.bytes = bytes
     self.spooled = spooled
-    digest = spooled?.file.digest ?? sha256(bytes)
     let object = try? DicomObject(prefix: bytes)
     isDeflated = object?.transferSyntax == TransferSyntax.deflated
     mayBeSlice = object != nil && spooled == nil && !isDeflated && bytes.count <= 3 << 20

@@ -14,7 +14,10 @@ extension PreparedFile {
     guard description.shared.pseudonymised, metadata.dicom != nil else { return self }
     var file = try unshared(namesake: namesake)
     do throws(StaysAtSite) {
-      try file.share(file.pseudonymised(naming, namesake: namesake), named: "\(id).dcm")
+      let form = try SharedForm(
+        dicom: file.bytes, mayShowText: file.description.shared.burntInText, naming,
+        namesake: namesake)
+      file.share(form, digest: sha256(form.file), named: "\(id).dcm")
     } catch { file.keepAtSite("\(error)") }
     return file
   }

@@ -1,7 +1,6 @@
 import Base
 import Cases
 import Dicom
-import Glibc
 import ImageCipher
 import Imaging
 import Messages
@@ -96,35 +95,33 @@ public struct PreparedFile: Sendable {
     guard let format = ImageFormat.sniffed(from: file.bytes),
       format == .dicom || isLarge || reading.failure == nil
     else { throw .undecodable(reading.failure ?? .crashed) }
+    let dicom = format == .dicom ? try ParsedUpload(file, reading) : nil
+    let sharing = UploadSharing(file, format, dicom, naming, pseudonymises: pseudonymises)
+    let digests = sharing.digests(of: file)
     bytes = file.bytes
     description = PlainDescription(
       shared: FileMetadata(
         fileName: file.fileName, format: format.rawValue, frames: reading.frameCount,
-        fileBytes: UInt64(file.file.byteCount), fileDigest: file.digest,
+        fileBytes: UInt64(file.file.byteCount), fileDigest: digests.original,
         frameSpacingMicrometres: reading.frameCount > 1 ? reading.frameSpacingMicrometres : 0))
-    id = naming.fileID(fileDigest: file.digest)
+    id = naming.fileID(fileDigest: digests.original)
     let stored = file.labels.storedForm(naming)
     labels = stored.labels
     longReports = stored.reports
     spooled = file.spooled
     pictures = reading.pictures.filter { $0.exclusion == nil }.map { ($0.frame, $0.description) }
 
-    if format == .dicom { try describeDicom(file, reading, naming) }
+    if let dicom { describe(dicom, reading, naming) }
     describePictures(reading)
     if !rejectedInstances.isEmpty {
       description.identity?.metadata?.noCase = FileMetadata.rejectionNote
     }
-    if ![.png, .jpeg, .dicom].contains(format) {
-      keepAtSite("its header may name the patient, and a volume may show a face")
-    } else if !description.metadata.damage.isEmpty {
-      keepAtSite("it is damaged: \(description.metadata.damage)")
-    } else if pseudonymises, isLarge {
-      keepAtSite("it is too large to be pseudonymised")
-    } else if pseudonymises {
-      do throws(StaysAtSite) {
-        let form = try format == .dicom ? pseudonymised(naming) : cleaned(file.labels)
-        try share(form, named: "\(id).\(format == .dicom ? "dcm" : format.rawValue)")
-      } catch { keepAtSite("\(error)") }
+    switch sharing {
+    case .original: break
+    case .stays(let reason): keepAtSite(reason)
+    case .form(let form):
+      let ending = format == .dicom ? "dcm" : format.rawValue
+      share(form, digest: digests.shared, named: "\(id).\(ending)")
     }
     if description.identity == nil {
       // The name of a picture often has the id of its patient.
@@ -185,29 +182,20 @@ public struct PreparedFile: Sendable {
     description.identity?.metadata?.displayHeight = UInt32(shown.height)
   }
 
-  private mutating func describeDicom(
-    _ file: IncomingFile, _ reading: Reading, _ naming: SiteNaming
-  )
-    throws(PipelineError)
-  {
-    let isLarge = file.spooled != nil
-    var whole = DicomObject?.none
-    var damage = file.spooled?.damage
-    do { whole = isLarge ? nil : try DicomObject(bytes) } catch { damage = "\(error)" }
-    damage = damage ?? whole?.damage ?? (reading.isDamaged ? reading.failure?.description : nil)
-    description.shared.damage = damage ?? ""
-    guard let object = whole ?? (try? DicomObject(prefix: bytes)) else { return }
-    guard !object.dataSet.isAnswer else { throw .ownAnswer }
+  private mutating func describe(_ dicom: ParsedUpload, _ reading: Reading, _ naming: SiteNaming) {
+    let isLarge = spooled != nil
+    let whole = dicom.whole
+    let summary = dicom.summary
+    description.shared.damage = dicom.damage ?? ""
+    guard let object = dicom.object else { return }
     // The frames of a large file are not all decoded, so only the same file counts as a copy.
-    let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
-    let summary = object.summary
-    if let refusal = summary.uidRefusal { throw .unusableUID(refusal) }
+    let pixels = isLarge && reading.failure == nil ? metadata.fileDigest : reading.pixelDigest
     description.shared.dicom = DicomAttributes(summary)
     description.shared.formRules = Pseudonymiser.rules
     statedIDs = StatedIDs(object.dataSet)
     description.shared.places = SlicePlaces(of: object.dataSet)
     attributes = DerivedAttributes(reading: object.dataSet)
-    description.shared.burntInText = object.mayShowText
+    description.shared.burntInText = dicom.mayShowText
     description.shared.mayShowFace = summary.isHead && (isLarge || summary.hasPixels)
     description.identity = FileIdentity(
       metadata: description.shared,
@@ -215,7 +203,7 @@ public struct PreparedFile: Sendable {
         ?? (isLarge
           ? description.shared.fileDigest : sha256(Array(bytes[object.dataSetOffset...]))),
       // A damaged copy has lost something too.
-      lossy: summary.isLossy || damage != nil
+      lossy: summary.isLossy || dicom.damage != nil
         || (pixels == nil && (whole == nil || summary.hasPixels)))
     instanceToken = InstanceToken(naming.token(.instance, summary.instanceUID))
     tokens = [
@@ -249,56 +237,24 @@ public struct PreparedFile: Sendable {
     description.identity?.metadata?.labels = [label]
   }
 
-  /// What other sites get, and what rebuilds the original from it.
-  typealias SharedForm = (
-    file: [UInt8], remainder: [UInt8], dicom: DicomAttributes?, places: SlicePlaces?
-  )
-
-  /// Pseudonymises a DICOM file. That includes pictures that may show text, so that a later rule
-  /// can share them.
-  func pseudonymised(_ naming: SiteNaming, namesake: [UInt8] = []) throws(StaysAtSite) -> SharedForm
-  {
-    let risks = description.shared.burntInText ? BurnedInRisk.allCases : []
-    let result = try naming.pseudonymiser(allowing: Set(risks), namesake: namesake)
-      .pseudonymise(bytes)
-    // The places have the Acquisition Number, which can be a true date.
-    let places = SlicePlaces(of: result.attributes)
-    return (result.file, result.remainder, DicomAttributes(result.summary), places)
-  }
-
-  private func cleaned(_ labels: [Label]) throws(StaysAtSite) -> SharedForm {
-    guard let clean = CleanPicture(bytes), case let isSame = clean.file == bytes,
-      let remainder = isSame ? [] : clean.remainder(of: bytes)
-    else { throw .unknownEncoding }
-    guard !PatientValues(id: labels[Label.patient] ?? "").occur(in: clean.file[...]) else {
-      throw .namesPatient(attribute: nil)
-    }
-    // Arrays with the same storage need no second comparison.
-    return (isSame ? bytes : clean.file, remainder, nil, nil)
-  }
-
-  mutating func share(_ form: SharedForm, named name: String)
-    throws(StaysAtSite)
-  {
+  /// Makes a form the file's content.
+  ///
+  /// - Parameter digest: the SHA-256 of the form.
+  mutating func share(_ form: SharedForm, digest: [UInt8], named name: String) {
     let original = description.shared
-    let isSame = form.file == bytes
-    guard isSame || Remainder.apply(form.remainder, to: form.file)?.isEqual(to: bytes) == true
-    else {
-      throw .cannotBeRebuilt
-    }
     description.identity = description.identity ?? FileIdentity(metadata: original)
     bytes = form.file
     description.shared = FileMetadata(
       fileName: name, format: original.format, width: original.width, height: original.height,
       frames: original.frames, fileBytes: UInt64(bytes.count),
-      fileDigest: isSame ? original.fileDigest : sha256(bytes), dicom: form.dicom,
+      fileDigest: digest, dicom: form.dicom,
       pseudonymised: true, burntInText: original.burntInText, noCase: original.noCase,
       mayShowFace: original.mayShowFace, places: form.places)
     description.shared.formRules = original.formRules
     description.shared.isSynthetic = original.isSynthetic
     description.shared.displayWidth = original.displayWidth
     description.shared.displayHeight = original.displayHeight
-    if isSame { return }
+    if form.isOriginal { return }
     description.remainder = form.remainder
     guard form.remainder.count > PlainDescription.maximumRemainderBytes else { return }
     let attached = AttachedRemainder.seal(form.remainder, entropy: Runtime.entropy)
@@ -310,13 +266,6 @@ public struct PreparedFile: Sendable {
   mutating func keepAtSite(_ reason: String) {
     description.shared.staysAtSite = reason
     description.identity?.metadata?.staysAtSite = reason
-  }
-}
-
-extension [UInt8] {
-  /// Compares bytes with memcmp(3), because `==` compares byte by byte.
-  fileprivate func isEqual(to other: [UInt8]) -> Bool {
-    count == other.count && memcmp(self, other, count) == 0
   }
 }
 
