@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 #include <string.h>
+// For the parameter ZSTD_c_literalCompressionMode. No function of that part is called.
+#define ZSTD_STATIC_LINKING_ONLY
 #include <zstd.h>
 
 int sfm_has_planes(const uint8_t *bytes, size_t count) {
@@ -16,24 +18,51 @@ int sfm_has_planes(const uint8_t *bytes, size_t count) {
 }
 
 static uint16_t sample(const uint8_t *bytes, size_t n) {
-  return (uint16_t)(bytes[2 * n] | bytes[2 * n + 1] << 8);
+  uint16_t value;
+  memcpy(&value, bytes + 2 * n, sizeof value);
+  return value;
+}
+
+static uint16_t code(uint16_t difference) {
+  return (uint16_t)(difference << 1 ^ -(difference >> 15));
+}
+
+static void split_planes(const uint8_t *restrict bytes, size_t count, uint8_t *restrict planes) {
+  const size_t even = (count + 1) / 2;
+  if (count % 2) planes[even - 1] = bytes[count - 1];
+  if (count < 2) return;
+  planes[0] = (uint8_t)code(sample(bytes, 0));
+  planes[even] = (uint8_t)(code(sample(bytes, 0)) >> 8);
+  for (size_t n = 1; n < count / 2; n++) {
+    const uint16_t zigzag = code((uint16_t)(sample(bytes, n) - sample(bytes, n - 1)));
+    planes[n] = (uint8_t)zigzag;
+    planes[even + n] = (uint8_t)(zigzag >> 8);
+  }
+}
+
+// Planes are mostly noise, so the Huffman codes gain much and the search for matches little. A
+// coarser search takes a third less time, for half a percent more bytes.
+static void search_coarsely(ZSTD_CCtx *context) {
+  ZSTD_CCtx_setParameter(context, ZSTD_c_hashLog, 11);
+  // A larger step would otherwise turn the Huffman codes off.
+  if (ZSTD_isError(ZSTD_CCtx_setParameter(context, ZSTD_c_literalCompressionMode, 1))) return;
+  ZSTD_CCtx_setParameter(context, ZSTD_c_targetLength, 4);
 }
 
 size_t sfm_compress(const uint8_t *bytes, size_t count, int planes, uint8_t *target,
                     size_t capacity) {
-  uint8_t *restrict sorted = planes ? malloc(count) : NULL;
-  if (planes) {
-    if (!sorted) return 0;
-    size_t even = (count + 1) / 2;
-    for (size_t n = 0; n < count / 2; n++) {
-      uint16_t difference = (uint16_t)(sample(bytes, n) - (n ? sample(bytes, n - 1) : 0));
-      uint16_t zigzag = (uint16_t)(difference << 1 ^ -(difference >> 15));
-      sorted[n] = (uint8_t)zigzag;
-      sorted[even + n] = (uint8_t)(zigzag >> 8);
+  uint8_t *sorted = planes ? malloc(count) : NULL;
+  ZSTD_CCtx *context = ZSTD_createCCtx();
+  size_t length = 0;
+  if (context && (sorted || !planes)) {
+    ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, 1);
+    if (planes) {
+      split_planes(bytes, count, sorted);
+      search_coarsely(context);
     }
-    if (count % 2) sorted[even - 1] = bytes[count - 1];
+    length = ZSTD_compress2(context, target, capacity, planes ? sorted : bytes, count);
   }
-  size_t length = ZSTD_compress(target, capacity, planes ? sorted : bytes, count, 1);
+  ZSTD_freeCCtx(context);
   free(sorted);
   return ZSTD_isError(length) ? 0 : length;
 }
