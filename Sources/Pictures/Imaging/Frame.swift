@@ -1,3 +1,4 @@
+import Base
 import Dicom
 
 /// One decoded picture of a file, upright and with square pixels.
@@ -73,15 +74,56 @@ public struct Frame: Sendable {
     shown: @escaping @Sendable () -> [GrayImage]? = { nil },
     windows: @escaping @Sendable () -> [GrayImage]? = { nil }
   ) {
-    let size = geometry.squaredSize(of: measured)
+    self.init(
+      MeasuredImage(measured), geometry,
+      exclusion: exclusion ?? (measured.isBlank ? .blank : nil), shown: shown, windows: windows)
+  }
+
+  /// Creates a frame whose grey picture may not be computed yet. The caller has checked whether it
+  /// is blank.
+  init(
+    _ measured: MeasuredImage, _ geometry: Geometry, exclusion: Exclusion?,
+    shown: @escaping @Sendable () -> [GrayImage]? = { nil },
+    windows: @escaping @Sendable () -> [GrayImage]? = { nil }
+  ) {
+    let size = geometry.squaredSize(of: (measured.width, measured.height))
     (width, height) = geometry.isTurned ? (size.height, size.width) : size
     bitsPerSample = measured.bitsPerSample
-    place = { geometry.apply(to: measured) }
+    place = { geometry.apply(to: measured.image) }
     (storedWidth, storedHeight) =
       geometry.isTurned ? (measured.height, measured.width) : (measured.width, measured.height)
-    self.exclusion = exclusion ?? (measured.isBlank ? .blank : nil)
+    self.exclusion = exclusion
     self.windows = { windows()?.map(geometry.apply) }
     render = { shown().map { ShownImage(planes: $0.map(geometry.apply)) } }
+  }
+}
+
+/// A grey picture that is computed when it is first needed. Most slices of an upload never need it.
+struct MeasuredImage: Sendable {
+  let width: Int
+  let height: Int
+  let bitsPerSample: Int
+  private let compute: @Sendable () -> GrayImage
+  private let computed = Locked<GrayImage?>(nil)
+
+  init(_ image: GrayImage) {
+    self.init(width: image.width, height: image.height, bitsPerSample: image.bitsPerSample) {
+      image
+    }
+  }
+
+  init(width: Int, height: Int, bitsPerSample: Int, compute: @escaping @Sendable () -> GrayImage) {
+    self.width = width
+    self.height = height
+    self.bitsPerSample = bitsPerSample
+    self.compute = compute
+  }
+
+  var image: GrayImage {
+    if let image = computed.withLock({ $0 }) { return image }
+    let image = compute()
+    computed.withLock { $0 = image }
+    return image
   }
 }
 
@@ -103,12 +145,12 @@ struct Geometry: Sendable {
   func apply(to image: GrayImage) -> GrayImage { upright(squared(image)) }
 
   private func squared(_ image: GrayImage) -> GrayImage {
-    let size = squaredSize(of: image)
+    let size = squaredSize(of: (image.width, image.height))
     if size == (image.width, image.height) { return image }
     return Resampler.scaled(image, width: size.width, height: size.height)
   }
 
-  func squaredSize(of image: GrayImage) -> (width: Int, height: Int) {
+  func squaredSize(of image: (width: Int, height: Int)) -> (width: Int, height: Int) {
     guard Self.shapes.contains(pixelShape), abs(pixelShape - 1) > 0.01 else {
       return (image.width, image.height)
     }
@@ -173,7 +215,7 @@ struct Geometry: Sendable {
 extension GrayImage {
   /// Whether all pixels are within 2 of 256 greys of the first. A small structure on a uniform
   /// background is not blank.
-  fileprivate var isBlank: Bool {
+  var isBlank: Bool {
     let first = Int(samples[0])
     let tolerance = 2 * maximumValue / 255
     return samples.allSatisfy { abs(Int($0) - first) <= tolerance }

@@ -73,17 +73,46 @@ struct GrayPixels: Sendable {
   }
 
   private func displayedFrame(_ geometry: Geometry, exclusion: Exclusion?) -> Frame {
-    guard isHounsfield else { return Frame(measured: displayed(), geometry, exclusion: exclusion) }
-    let measured = hounsfield(through: Hounsfield.fraction)
-    let air = Hounsfield.airLevel
-    let isAir = measured.samples.reduce(0) { $0 &+ ($1 > air ? 1 : 0) } <= values.count / 1000
-    return Frame(measured: measured, geometry, exclusion: isAir ? exclusion ?? .blank : exclusion) {
+    let range = isHounsfield ? nil : range()
+    @Sendable func greys(of pixels: GrayPixels) -> GrayImage {
+      range.map(pixels.displayed) ?? pixels.hounsfield(through: Hounsfield.fraction)
+    }
+    let measured = MeasuredImage(width: width, height: height, bitsPerSample: 16) {
+      greys(of: self)
+    }
+    // What some rows show, the whole picture shows too.
+    let isEmpty =
+      exclusion == nil && showsNothing(greys(of: someRows)) && showsNothing(measured.image)
+    let exclusion = isEmpty ? .blank : exclusion
+    guard isHounsfield else { return Frame(measured, geometry, exclusion: exclusion) }
+    return Frame(measured, geometry, exclusion: exclusion) {
       display(for: GrayRange(black: -1000, white: 3000)).map { display in
         [hounsfield { isInverted ? 1 - display($0) : display($0) }]
       }
     } windows: {
       Hounsfield.windows.compactMap(\.display).map { hounsfield(through: $0) }
     }
+  }
+
+  /// The first row and every 64th one after it.
+  private var someRows: GrayPixels {
+    let rows = stride(from: 0, to: height, by: 64).map { $0 * width..<($0 + 1) * width }
+    var part = self
+    part.height = rows.count
+    switch values {
+    case .codes(let codes, let first):
+      part.values = .codes(rows.reduce(into: []) { $0 += codes[$1] }, first: first)
+    case .reals(let reals): part.values = .reals(rows.reduce(into: []) { $0 += reals[$1] })
+    }
+    return part
+  }
+
+  /// Whether these rows of the grey picture, which begin with its first one, are uniform or have
+  /// too few pixels that are not air.
+  private func showsNothing(_ rows: GrayImage) -> Bool {
+    let air = Hounsfield.airLevel
+    return rows.isBlank
+      || isHounsfield && rows.samples.reduce(0) { $0 &+ ($1 > air ? 1 : 0) } <= values.count / 1000
   }
 
   private func hounsfield(through fraction: (Double) -> Double) -> GrayImage {
@@ -109,8 +138,7 @@ struct GrayPixels: Sendable {
     return image(samples)
   }
 
-  private func displayed() -> GrayImage {
-    let range = range()
+  private func displayed(in range: GrayRange) -> GrayImage {
     let display = display(for: range)
     let padding = isNarrow ? nil : padding
     return image(

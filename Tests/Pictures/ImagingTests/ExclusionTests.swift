@@ -1,3 +1,4 @@
+import Base
 import Dicom
 import TestScheduling
 import Testing
@@ -86,5 +87,31 @@ import Testing
     var air = TestDicom(modality: "CT", rows: 40, columns: 48, intercept: "-1024")
     air.samples = TestPicture.samples.map { $0 * 7 % 80 }
     #expect(try exclusion(air.encoded()) == .blank)
+  }
+
+  @Test(arguments: [(16, Exclusion.blank), (17, nil)] as [(Int, Exclusion?)])
+  func tissueCountsInAnyRow(pixels: Int, expected: Exclusion?) throws {
+    for row in [0, 5, 64, 127] {
+      var slice = TestDicom(modality: "CT", rows: 128, columns: 128, intercept: "-1024")
+      slice.samples = (0..<128 * 128).map { $0 * 7 % 80 }
+      for column in 0..<pixels { slice.samples[128 * row + 9 + column] = 1100 + column }
+      #expect(try exclusion(slice.encoded()) == expected, "row \(row)")
+    }
+  }
+
+  @Test func aSliceIsRenderedOnlyWhenItsGreysAreNeeded() {
+    let conversions = Locked(0)
+    // Floats are converted one by one.
+    let values = (0..<256 * 256).map { Float($0 % 1009) }
+    var pixels = GrayPixels(width: 256, height: 256, values: .reals(values))
+    pixels.isHounsfield = true
+    pixels.rescale = { value in
+      conversions.withLock { $0 += 1 }
+      return value - 500
+    }
+    let frame = pixels.frame(Geometry(), exclusion: nil, mayBePhotograph: true)
+    #expect(frame.exclusion == nil && conversions.withLock { $0 } == 4 * 256)
+    let greys = [frame.measured, frame.measured]
+    #expect(greys[0] == greys[1] && conversions.withLock { $0 } == 4 * 256 + values.count)
   }
 }
