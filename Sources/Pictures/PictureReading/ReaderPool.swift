@@ -37,9 +37,11 @@ public final class ReaderPool: Sendable {
   }
 
   /// The work of a reader. Readers for the encoder are large, so they are few and decode no files.
-  /// Background readers decode files and run the encoder. Those for text are `sfmedir-detector`.
+  /// Background readers decode files and run the encoder. The check of pixels has its own readers:
+  /// it reads every file, and each replaced reader would load the encoder again. Those for text are
+  /// `sfmedir-detector`.
   enum Duty {
-    case files, encoder, background, text
+    case files, encoder, background, heads, text
   }
 
   /// A process, and the queue that waits for it.
@@ -232,7 +234,7 @@ public final class ReaderPool: Sendable {
     let seconds = limits.small + Double(largest >> 18) + (detector == nil ? 0 : limits.text)
     var isFresh = false
     while true {
-      let reader = takeReader(for: detector == nil ? .background : .text, isFresh: isFresh)
+      let reader = takeReader(for: detector == nil ? .heads : .text, isFresh: isFresh)
       do {
         try await run(on: reader) { process in
           try process.load(detector)
@@ -341,7 +343,7 @@ public final class ReaderPool: Sendable {
         let path = reader.duty == .text ? Self.detectorProgram(beside: program) : program
         let process =
           try reader.process ?? ReaderProcess(program: path, stallSeconds: limits.stalled)
-        if reader.process == nil, [.background, .text].contains(reader.duty) {
+        if reader.process == nil, [.background, .heads, .text].contains(reader.duty) {
           process.lowerPriority(toNice: 15)
         }
         reader.process = process

@@ -94,6 +94,19 @@ import Testing
     #expect(reader.pids.count <= 3)
   }
 
+  @Test func theCheckOfPixelsUsesUpNoReaderThatEmbeds() async throws {
+    let reader = try await TakenOverReader("", readers: 0)
+    let pool = reader.pool()
+    _ = try await pool.read(honest, job, for: nil, inBackground: true)
+    let embedding = reader.pids
+    var check = PixelCheck(readers: pool, detector: nil)
+    for _ in 0..<ReaderPool.filesPerReader { try await check.add([0]) }
+    #expect(try await check.finish().count == ReaderPool.filesPerReader)
+    let started = reader.pids
+    _ = try await pool.read(honest, job, for: nil, inBackground: true)
+    #expect(embedding.count == 1 && reader.pids == started)
+  }
+
   @Test func aFileGetsANewReaderIfAllOthersStayBusy() async throws {
     let reader = try await TakenOverReader("read(0, bytes, 1)")
     let pool = reader.pool {
