@@ -44,8 +44,35 @@ struct SpoolCipher: Sendable {
     UInt64(headerBytes) + number * UInt64(sealedChunkBytes)
   }
 
-  /// Appends a chunk to `output`. Only the last chunk of a file is short, and it may be empty.
-  func seal(_ parts: ArraySlice<UInt8>..., asChunk number: UInt64, into output: inout [UInt8]) {
+  /// Encrypts the next bytes of a file. Returns what must be written, and the bytes that fill no
+  /// chunk yet. Only the last chunk of a file is short, and it may be empty.
+  ///
+  /// - Parameters:
+  ///   - tail: the bytes that the call before has left.
+  ///   - first: the number of the first chunk. The file's header comes before chunk 0.
+  ///   - room: the number of zeros that come before all.
+  func seal(
+    _ bytes: [UInt8], after tail: [UInt8] = [], from first: UInt64 = 0, isLast: Bool = true,
+    room: Int = 0
+  ) -> (sealed: [UInt8], tail: [UInt8]) {
+    var output: [UInt8] = []
+    let count = tail.count + bytes.count
+    output.reserveCapacity(room + count + count / 2048 + 2 * SpoolRecord.pageBytes)
+    output += repeatElement(0, count: room)
+    if first == 0 { output += header }
+    var pending = tail[...]
+    var rest = bytes[...]
+    for number in first..<first + UInt64(count / Self.chunkBytes + (isLast ? 1 : 0)) {
+      let part = rest.prefix(Self.chunkBytes - pending.count)
+      seal([exchange(&pending, with: []), part], asChunk: number, into: &output)
+      rest = rest.dropFirst(part.count)
+    }
+    return (output, Array(pending) + rest)
+  }
+
+  private func seal(
+    _ parts: [ArraySlice<UInt8>], asChunk number: UInt64, into output: inout [UInt8]
+  ) {
     let start = output.count
     for part in parts { output += part }
     let mac = output.withUnsafeMutableBytes {
@@ -54,20 +81,6 @@ struct SpoolCipher: Sendable {
         nonce: Self.nonce(number), authenticating: UnsafeRawBufferPointer(start: nil, count: 0))
     }
     output += mac
-  }
-
-  /// Returns a whole encrypted file.
-  ///
-  /// - Parameter room: the number of zeros that come before it.
-  func file(of content: [UInt8], after room: Int = 0) -> [UInt8] {
-    var output: [UInt8] = []
-    output.reserveCapacity(room + content.count + content.count / 2048 + 2 * SpoolRecord.pageBytes)
-    output += repeatElement(0, count: room)
-    output += header
-    for (number, start) in zip(0..., stride(from: 0, through: content.count, by: Self.chunkBytes)) {
-      seal(content[start...].prefix(Self.chunkBytes), asChunk: UInt64(number), into: &output)
-    }
-    return output
   }
 
   /// Replaces consecutive chunks by their content.

@@ -70,7 +70,7 @@ extension Spool {
       }
       // A query may wait for its PACS for a day, and would keep its whole batch on the disk.
       guard kind != .query, let content = held.take() else { return try commit(as: makeEntry) }
-      var record = cipher.file(of: content, after: SpoolRecord.headerBytes)
+      var record = cipher.seal(content, room: SpoolRecord.headerBytes).sealed
       let entry = makeEntry()
       do {
         try spool.announce(entry, charged: exchange(&chargedBytes, with: 0))
@@ -110,7 +110,7 @@ extension Spool {
     }
 
     private func flush() throws {
-      if let content = held.take() { try openFile().write(cipher.file(of: content), at: 0) }
+      if let content = held.take() { try openFile().write(cipher.seal(content).sealed, at: 0) }
       try file?.synchronizeData()
     }
 
@@ -140,26 +140,17 @@ extension Spool {
 
     private func write(_ bytes: [UInt8], isLast: Bool) throws {
       // After an error the draft stays without a tail, so no nonce is used twice.
-      guard var pending = tail.take() else { preconditionFailure("the draft has ended") }
+      guard let pending = tail.take() else { preconditionFailure("the draft has ended") }
       try charge(bytes.count)
       let file = try openFile()
       let first = chunks
-      var output = first == 0 ? cipher.header : []
-      let count = pending.count + bytes.count
-      output.reserveCapacity(count + count / 2048 + 128)
-      var rest = bytes[...]
-      while pending.count + rest.count >= SpoolCipher.chunkBytes {
-        let part = rest.prefix(SpoolCipher.chunkBytes - pending.count)
-        cipher.seal(exchange(&pending, with: [])[...], part, asChunk: chunks, into: &output)
-        rest = rest.dropFirst(part.count)
-        chunks += 1
-      }
-      if isLast { cipher.seal(pending[...], rest, asChunk: chunks, into: &output) }
+      let (output, rest) = cipher.seal(bytes, after: pending, from: first, isLast: isLast)
+      chunks += UInt64((pending.count + bytes.count) / SpoolCipher.chunkBytes)
       if isLast || chunks > first {
         try file.write(output, at: first == 0 ? 0 : SpoolCipher.offset(ofChunk: first))
       }
       sizeBytes += UInt64(bytes.count)
-      if !isLast { tail = pending + rest }
+      if !isLast { tail = rest }
     }
   }
 }
