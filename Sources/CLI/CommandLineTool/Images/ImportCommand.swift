@@ -85,14 +85,15 @@ struct ImportCommand: ClusterCommand {
     // An objection by a file is for its patient, so the studies must have theirs first.
     problems += try await place(export.patients, of: outcomes, at: owner)
     problems += try await withhold(export.withheldDigests.map { .fileDigest($0) }, at: owner)
-    problems += await keep(export.retention, at: owner)
     guard report.notTried == 0 else { return .someFailed }
+    let earlier = problems.count
     // A study must have joined its patient before that patient gets labels.
     for namesPatient in [true, false] {
       let rows = export.labels.filter { ($0.labels[Label.patient] != nil) == namesPatient }
       let results = try await Labeller(owner).apply(rows)
       problems += zip(rows, results).compactMap { $1.failure(of: $0) }
     }
+    problems += await keep(export.retention, hasLabels: problems.count == earlier, at: owner)
     problems += try await add(export.lists, of: outcomes, to: cluster)
     problems += try await save(export.findings, at: cluster)
     self.report(export, problems, as: cluster.command, output)
@@ -133,10 +134,14 @@ struct ImportCommand: ClusterCommand {
 
   /// Places the holds, and then sets the rules. After any failure it sets no further rule,
   /// because studies would be due too early.
-  private func keep(_ tables: RetentionTables, at owner: Site) async -> [CommandFailure] {
+  ///
+  /// - Parameter hasLabels: whether all labels are imported. A rule may keep by a label.
+  private func keep(_ tables: RetentionTables, hasLabels: Bool, at owner: Site) async
+    -> [CommandFailure]
+  {
     var failures: [CommandFailure] = []
     for (name, act) in tables.imports {
-      if case .importRule = act, !failures.isEmpty {
+      if case .importRule = act, !failures.isEmpty || !hasLabels {
         return failures + [
           CommandFailure(.someFailed, "rules of retention wait for a repeated import")
         ]
