@@ -63,6 +63,8 @@ open class ByteTransport {
   package func peerRefusal() -> TransportError? { nil }
   /// Whether the peer's machine has not accepted the connection yet.
   package var isConnecting: Bool { false }
+  /// What is known about the peer's machine, or was known when the transport ended.
+  package var contact: Contact { .acknowledged }
 
   /// Whether the TLS handshake resumed an earlier TLS session.
   package var isResumed: Bool { false }

@@ -27,6 +27,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   private var isWarm = false
   private var recentEvents = 0
   private var readIsScheduled = false
+  private var lastContact: Contact?
   private lazy var name = Self.peerName(descriptor)
   #if FAULT_INJECTION
     private var held = HeldBytes()
@@ -60,6 +61,13 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   override var pendingBytes: Int { output.count + stream.unsentBytes }
   override var isConnecting: Bool { state == .connecting }
 
+  /// The first timeout of a connection attempt takes a second. Later, two take at least 0.6 s.
+  override var contact: Contact {
+    if let lastContact { return lastContact }
+    let known = Contact(of: descriptor, lostAfter: isConnecting ? 1 : 2)
+    return known == .acknowledged && pendingBytes > 0 ? .awaited : known
+  }
+
   override var peerName: String { name }
   override var isResumed: Bool { tls?.isResumed == true }
 
@@ -88,6 +96,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   override func close() {
     let previous = state
     guard previous != .closed else { return }
+    lastContact = lastContact ?? Contact(of: descriptor, lostAfter: 1)
     state = .closed
     if previous == .open || previous == .lingering { tls?.shutdown() }
     if case .created = previous {} else { loop.remove(descriptor) }
@@ -129,6 +138,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     if state == .connecting {
       let result = sfm_connect_result(descriptor)
       if result < 0 {
+        lastContact = result == -ECONNREFUSED ? .acknowledged : .lost
         fail(TransportError(.unreachable, "cannot connect: \(systemMessage(result))"))
         return
       }

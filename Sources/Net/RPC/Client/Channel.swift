@@ -52,6 +52,7 @@ public final class Channel: @unchecked Sendable {
   private var suspect: String?
   /// Why the last attempt failed; nil once one succeeds.
   private var lastFailure: RPCError?
+  private var contactCheck = ContactCheck()
 
   /// How often a call moves to the next connection because a leaving server has not begun it.
   private static let maximumMoves = 3
@@ -247,6 +248,21 @@ public final class Channel: @unchecked Sendable {
     _ = try await acquire(loop.nowNanoseconds() + nanoseconds, true)
   }
 
+  /// Pings the server or connects to it, and returns what is known about its machine so far.
+  func contact() async -> Contact {
+    await withUnsafeContinuation { done in
+      loop.execute { [self] in
+        switch state {
+        case .ready(let connection): contactCheck.ping(connection, now: loop.nowNanoseconds())
+        case .idle: connect()
+        case .connecting, .backingOff: break
+        case .closed: return done.resume(returning: .acknowledged)
+        }
+        done.resume(returning: contactCheck.contact)
+      }
+    }
+  }
+
   private enum Beginning: Sendable {
     case begun(Stream)
     case full
@@ -397,7 +413,9 @@ public final class Channel: @unchecked Sendable {
     ConnectionRace(
       destinations, suspect: suspect.take(), loop: loop,
       limits: names.count > 1 ? limits.withStandIn : limits, logger: logger
-    ) { [weak self] outcome in
+    ) { [weak self] in
+      self?.contactCheck.note(attempt: $0)
+    } done: { [weak self] outcome in
       switch outcome {
       case .failure(let error): self?.connectionFailed(error)
       case .success(let (connection, place)):
@@ -414,7 +432,8 @@ public final class Channel: @unchecked Sendable {
       state = .idle
     }
     connection.onGoAway = ended
-    connection.onClosed = { [weak self] error in
+    connection.onClosed = { [weak self, unowned connection] error in
+      self?.contactCheck.release(connection.transport)
       if let self, error.reason == .silent { wentSilent.store(true, ordering: .relaxed) }
       ended()
     }
@@ -447,6 +466,7 @@ public final class Channel: @unchecked Sendable {
   private func connectionFailed(_ failure: RPCError) {
     guard case .connecting = state else { return }
     let error = failure.asUnsent
+    contactCheck.release()
     failures += 1
     lastFailure = error
     state = .backingOff(error)

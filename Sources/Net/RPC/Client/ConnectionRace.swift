@@ -22,6 +22,8 @@ final class ConnectionRace: @unchecked Sendable {
   private let logger: Logger
   /// The callback for the outcome; nil once the race is decided.
   private var done: ((Outcome) -> Void)?
+  /// Gets the transport of each attempt, or nil if an attempt fails before it has one.
+  private let attempted: (ByteTransport?) -> Void
   private var started = 0
   private var timer: TimerID?
   /// The running attempts and, below, the failed ones, by the index of their destination.
@@ -33,7 +35,8 @@ final class ConnectionRace: @unchecked Sendable {
   /// - Parameter suspect: the address of a server that has just failed. It gets no head start.
   init(
     _ destinations: [Destination], suspect: String?, loop: EventLoop, limits: ConnectionLimits,
-    logger: Logger, done: @escaping (Outcome) -> Void
+    logger: Logger, attempted: @escaping (ByteTransport?) -> Void,
+    done: @escaping (Outcome) -> Void
   ) {
     precondition(!destinations.isEmpty, "a race needs a destination")
     self.destinations = destinations
@@ -41,6 +44,7 @@ final class ConnectionRace: @unchecked Sendable {
     self.loop = loop
     self.limits = limits
     self.logger = logger
+    self.attempted = attempted
     self.done = done
   }
 
@@ -58,7 +62,9 @@ final class ConnectionRace: @unchecked Sendable {
       loop.execute { [self] in
         switch found {
         case .success(let endpoints): connect(place, to: endpoints[...])
-        case .failure(let error): failed(place, RPCError(error), remaining: [])
+        case .failure(let error):
+          attempted(nil)
+          failed(place, RPCError(error), remaining: [])
         }
       }
     }
@@ -70,7 +76,11 @@ final class ConnectionRace: @unchecked Sendable {
     let transport: ByteTransport
     do throws(TransportError) {
       transport = try destination.connector.transport(to: endpoint, on: loop)
-    } catch { return failed(place, RPCError(error), remaining: endpoints.dropFirst()) }
+    } catch {
+      attempted(nil)
+      return failed(place, RPCError(error), remaining: endpoints.dropFirst())
+    }
+    attempted(transport)
     let connection = Connection(
       loop: loop, side: .client, transport: transport, limits: limits, logger: logger)
     connection.admit = { destination.expectation.refusal(of: $0) }

@@ -96,12 +96,14 @@ extension Connection {
         return
       } else {
         watch.pingIsOut = true
-        withUnsafeBytes(of: UInt64(0)) { send(.ping, stream: 0, $0) }
+        sendPing()
       }
       watch.receivedSinceLook = false
       scheduleKeepalive()
     }
   }
+
+  func sendPing() { withUnsafeBytes(of: UInt64(0)) { send(.ping, stream: 0, $0) } }
 
   // MARK: deadlines
 
