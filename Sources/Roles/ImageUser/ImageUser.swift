@@ -231,6 +231,7 @@ public final class ImageUser: Sendable {
     link.start(on: workers, every: .milliseconds(20)) { [self] in
       try await watch.listen(to: master, within: $0, waits: $1)
     }
+    link.watchForCuts(on: workers) { [master] in await master.contact() }
     accessReporter.start(on: workers, to: master)
     arrivals.start(on: workers, at: self)
     startEmbeddingReports(on: workers)

@@ -6,8 +6,19 @@ import RPC
 /// Tracks whether a leading master answers, so that calls need not wait through an outage
 /// (docs/design/cache.md#without-the-masters).
 public final class MasterLink: Sendable {
-  private let known = Locked<RPCError?>(nil)
+  private struct State {
+    /// The outage that the probes have found.
+    var declared: RPCError?
+    /// When the contact with the machines of all masters was found to be lost.
+    var cut: (since: Instant, error: RPCError)?
+
+    var outage: RPCError? { declared ?? cut?.error }
+  }
+
+  private let state = Locked(State())
   private let changes = Broadcast()
+  /// Signals that the masters are late with an answer.
+  private let suspicion = Wakeup()
 
   private static let probeTimeout = Duration.seconds(1)
   /// How long probes must fail to count as an outage: longer than an election or the restart of a
@@ -18,12 +29,15 @@ public final class MasterLink: Sendable {
   /// How long after its arrival a call waits for the end of an outage, because the masters may have
   /// just returned.
   private static let maximumWait = Duration.seconds(1)
+  /// How long a call waits for the masters before the link is checked for a cut, and the pause
+  /// between further checks.
+  private static let checkPause = Duration.milliseconds(100)
 
   public init() {}
 
   /// The error `MastersUnreachable` with its cause during an outage of the masters, or nil while a
   /// master answers.
-  public var outage: RPCError? { known.withLock { $0 } }
+  public var outage: RPCError? { state.withLock { $0.outage } }
 
   /// Starts the worker that probes the leading master at the given interval. An outage begins when
   /// the probes have found no leader for 3 seconds, and ends with the next answer.
@@ -58,6 +72,7 @@ public final class MasterLink: Sendable {
         return failure == nil ? .idle : .after(.seconds(1))
       }
       firstFailure = firstFailure ?? .now
+      suspicion.signal()
 
       if let firstFailure, firstFailure + Self.failing <= .now {
         note(
@@ -70,9 +85,60 @@ public final class MasterLink: Sendable {
     }
   }
 
-  package func note(_ outage: RPCError?) {
-    let before = known.withLock { exchange(&$0, with: outage) }
-    if (before == nil) != (outage == nil) { changes.signal() }
+  /// Starts the worker that checks the link while the masters are late. An outage then also lasts
+  /// as long as the machine of no master acknowledges bytes. A slow master, an election and the
+  /// failure of some masters are no such cut.
+  ///
+  /// - Parameter contact: returns the best contact with any master, as `ServiceClient` does.
+  public func watchForCuts(on workers: Workers, contact: @escaping @Sendable () async -> Contact) {
+    let never = Duration.seconds(3600)
+    workers.start(Worker("cut", every: never, after: never, wakeOn: suspicion)) { [self] in
+      let contact = await contact()
+      note(contact)
+      return contact == .acknowledged ? .idle : .after(Self.checkPause / 2)
+    }
+  }
+
+  package func note(_ outage: RPCError?) { change { $0.declared = outage } }
+
+  package func note(_ contact: Contact) {
+    change { state in
+      if contact == .acknowledged { state.cut = nil }
+      guard contact == .lost, state.cut == nil else { return }
+      let time = timeText(Runtime.clock.wallTime())
+      let text = "no leading master has answered since \(time): the link to all masters is cut"
+      state.cut = (.now, RPCError(.mastersUnreachable, text))
+    }
+  }
+
+  private func change(_ body: (inout State) -> Void) {
+    let hasChanged = state.withLock { state in
+      let before = [state.declared == nil, state.cut == nil]
+      body(&state)
+      return before != [state.declared == nil, state.cut == nil]
+    }
+    if hasChanged { changes.signal() }
+  }
+
+  /// Whether the outage is only a cut of less than 3 seconds. A call that the site cannot answer by
+  /// itself should not fail yet.
+  public var isInDoubt: Bool { remainingDoubt > .zero }
+
+  private var remainingDoubt: Duration {
+    state.withLock { state in
+      guard state.declared == nil, let cut = state.cut else { return .zero }
+      return cut.since + Self.failing - .now
+    }
+  }
+
+  /// Waits while ``isInDoubt`` holds. Returns whether a call that has failed for the outage is
+  /// worth another attempt: if it has waited, or if the outage has ended before.
+  public func outwaitDoubt() async -> Bool {
+    let isWorthAnAttempt = isInDoubt || outage == nil
+    while case let seen = changes.count, isInDoubt, !Task.isCancelled {
+      await changes.wait(after: seen, atMost: remainingDoubt)
+    }
+    return isWorthAnAttempt && !Task.isCancelled
   }
 
   /// Returns at once if the masters are reachable. During an outage, waits for their return, and
@@ -97,7 +163,8 @@ public final class MasterLink: Sendable {
       group.addTask { [self] in
         while case let seen = changes.count, !Task.isCancelled {
           if let outage { throw outage }
-          await changes.wait(after: seen, atMost: Self.silence)
+          await changes.wait(after: seen, atMost: Self.checkPause)
+          if !Task.isCancelled { suspicion.signal() }
         }
         return nil
       }

@@ -61,10 +61,11 @@ public struct MasterReads: Sendable {
   ///   - object: the object whose copy of the file is wanted, or nil for any object that has the
   ///     file.
   ///   - maximumAgeMilliseconds: how old the answering master's state may be; 0 asks the leader.
+  ///   - outwaitsCuts: whether a short cut of the link only delays the transfer.
   ///   - context: a function that returns the call context, with the deadline, for each range.
   public func source(
     of fileID: FileID, in object: ObjectID? = nil, maximumAgeMilliseconds: UInt64 = 0,
-    within context: @escaping @Sendable () -> CallContext
+    outwaitsCuts: Bool = true, within context: @escaping @Sendable () -> CallContext
   ) -> SealedSource {
     { range in
       let rest = Locked(range)
@@ -83,15 +84,26 @@ public struct MasterReads: Sendable {
         _ = try await call.receiveMessage()
         return call
       }
-      return BulkReader(count: range.count) {
-        try await ask(maximumAgeMilliseconds: maximumAgeMilliseconds, within: context) { master in
+      @Sendable func nextPiece() async throws -> [UInt8] {
+        let age = maximumAgeMilliseconds
+        let (call, piece) = try await ask(maximumAgeMilliseconds: age, within: context) { master in
           let call = try await open(master)
           guard case .bulk(let piece) = try await call.receive() else {
             throw RPCError(.internalError, "the master sent too little of \(fileID)")
           }
-          running.withLock { $0 = call }
-          rest.withLock { $0 = $0.dropFirst(piece.count) }
-          return piece
+          return (call, piece)
+        }
+        // A cut can discard a piece that has arrived, so only a returned one counts.
+        running.withLock { $0 = call }
+        rest.withLock { $0 = $0.dropFirst(piece.count) }
+        return piece
+      }
+      return BulkReader(count: range.count) {
+        do { return try await nextPiece() } catch let error as RPCError
+          where error.reason == .mastersUnreachable && outwaitsCuts
+        {
+          guard await link.outwaitDoubt() else { throw error }
+          return try await nextPiece()
         }
       }
     }

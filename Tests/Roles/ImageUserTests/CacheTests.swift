@@ -270,6 +270,29 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func aCutAnswersWaitingCallsFromTheSiteAndEndsWithTheNextAcknowledgement() async throws {
+    let fixture = try await UserFixture.caching()
+    let id = try await fixture.store(scan(1, patient: 1))
+    _ = try await fixture.frame(.id(id.bytes))
+    #expect(try await fixture.listing(.init()).asOfMilliseconds == 0)
+    let contact = Locked(Contact.lost)
+    let link = fixture.user.link
+    let workers = Workers(logger: fixture.user.logger)
+    link.watchForCuts(on: workers) { contact.withLock { $0 } }
+    let refusal = await refusalOf {
+      try await link.run { await Wakeup().wait(atMost: .seconds(3600), on: Runtime.clock) }
+    }
+    #expect(refusal?.reason == .mastersUnreachable)
+    let (header, file) = try await fixture.get(id.bytes)
+    #expect(try header.asOfMilliseconds > 0 && file == scan(1, patient: 1))
+    #expect(try await fixture.listing(.init()).asOfMilliseconds > 0)
+    contact.withLock { $0 = .acknowledged }
+    await eventually { link.outage == nil }
+    #expect(try await fixture.listing(.init()).asOfMilliseconds == 0)
+    await workers.stop()
+    await fixture.stop()
+  }
+
   @Test(arguments: [23, 25] as [UInt64])
   func aRestartedDaemonShowsOwnCasesForADay(hours: UInt64) async throws {
     let first = try await UserFixture.caching()

@@ -2,6 +2,8 @@
 
 import os
 import shutil
+import signal
+import time
 
 import pytest
 import sfmedir
@@ -10,7 +12,7 @@ from playwright.sync_api import expect
 from cluster.lab.dicom.objects import encoded, patient, scan
 from cluster.lab.dicom.sites import Archive, Sites
 from cluster.lab.dicom.web import http
-from cluster.lab.harness import PROGRAMS, run, timed, wait_for
+from cluster.lab.harness import PROGRAMS, in_background, run, timed, wait_for
 from cluster.lab.page.hospital import settle
 from cluster.lab.viewing.viewer import frame, open_series, view
 from cluster.lab.viewing.wan import Wan
@@ -104,6 +106,28 @@ def test_another_site_is_audited_and_loses_its_cache_with_the_grant(lab):
     wait_for("an empty cache", lambda: not list(sites.cluster.folder.glob("members/*/cache/*/*")))
 
 
+def test_a_slow_master_and_a_short_cut_cause_no_stale_answer_and_no_failure(lab):
+    sites = Sites(lab, mu="arrival_bytes = 0")
+    link = Wan(lab, sites.cluster).hospital
+    slices = series()
+    ids = sites.upload(slices)
+    master = sites.cluster.pid("mcs-1")
+    lab.callback(os.kill, master, signal.SIGCONT)
+    os.kill(master, signal.SIGSTOP)
+    listing = in_background(sites.run, "ls")
+    time.sleep(1.8)
+    os.kill(master, signal.SIGCONT)
+    code, _, messages = listing.result(60)
+    assert code == 0 and "as they were at" not in messages
+
+    link.drop_packets()
+    download = in_background(sites.get, ids[3])
+    assert "as they were at" in sites.run("ls")[2]
+    link.drop_packets(False)
+    assert download.result(60) == encoded(slices[3])
+    assert "as they were at" not in sites.run("ls")[2]
+
+
 def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     sites = Sites(lab, mu="arrival_bytes = 0")
     link = Wan(lab, sites.cluster).hospital
@@ -114,13 +138,16 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     open_series(client, seen)
     view(client, seen)
     short = sites.cluster.command("ls")[0]["series_id"][:12]
-    link.is_cut = True
+    link.drop_packets()
     seconds, (_, lines, _) = timed(sites.run, "ls")
     print(f"  the first list after the cut takes {seconds:.1f} s")
+    assert seconds < 2
     assert lines[-1]["series"] == 2 and lines[-1]["omitted_files"] == len(unseen)
     assert set(pacs.send(sent)) == {0}
     sites.cluster.dev("up", "--restart", "mu-1", "--wait", 10, check=False)
     wait_for("a list after the restart", lambda: sites.run("ls")[0] == 0)
+    wait_for("the owner's outage", lambda: "no leading master" in sites.run(
+        "label", ids[0], "a=b", "--timeout", 2)[2])
 
     [query] = sites.write([unseen[1]])
     for works, *words in [
@@ -154,7 +181,7 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     settle(page)
     page.screenshot(path=options.out / "link-down.png")
 
-    link.is_cut = False
+    link.drop_packets(False)
     sites.cluster.wait_until_working()
     wait_for("the gateway's series", lambda: sites.cluster.command("ls")[-1]["files"] == 36)
     view(client, unseen + sent)

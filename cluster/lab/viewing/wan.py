@@ -1,9 +1,11 @@
 """A cluster whose master is behind relays that count, delay or swallow bytes."""
 
 import contextlib
+import ctypes
 import queue
 import re
 import socket
+import struct
 import threading
 import time
 
@@ -11,18 +13,34 @@ import httpx
 
 from cluster.lab.harness import HOST, free_port
 
+SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
+# A socket filter with the one instruction "return 0".
+DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
+
 
 class Link:
-    """`seconds` is the time of a round trip. While `is_cut`, the peers hear nothing at all."""
+    """`seconds` is the time of a round trip. While `is_cut`, the peers hear nothing at all,
+    but TCP acknowledges their bytes, as for a stopped process."""
 
     def __init__(self, lab):
         self.seconds, self.is_cut, self.bytes = 0, False, 0
         self._lab = lab
+        self._near = set()
+
+    def drop_packets(self, drops=True):
+        """Cuts or repairs the link as a cable does: not even TCP answers."""
+        self.is_cut = drops
+        program = struct.pack("HP", 1, ctypes.addressof(DROP_ALL))
+        option = SO_ATTACH_FILTER if drops else SO_DETACH_FILTER
+        for near in list(self._near):
+            with contextlib.suppress(OSError):
+                near.setsockopt(socket.SOL_SOCKET, option, program)
 
     def relay(self, port):
         """Returns a port that leads to the given one."""
         listener = self._lab.enter_context(socket.create_server((HOST, free_port())))
         listener.settimeout(None)
+        self._near.add(listener)
         _start(self._accept, listener, int(port))
         return listener.getsockname()[1]
 
@@ -31,6 +49,7 @@ class Link:
             _start(self._connect, listener.accept()[0], port)
 
     def _connect(self, near, port):
+        self._near.add(near)
         with near, socket.create_connection((HOST, port)) as far:
             _start(self._forward, near, far)
             self._forward(far, near)

@@ -25,6 +25,8 @@ struct ObjectReader: Sendable {
       guard usesCache else { return try await SealedBatch(ids, withContents: withContents, access) }
       return try await current(ids, withContents: withContents)
     } saved: {
+      let needsMasters = withContents && !cache.hasContent(of: ids[0])
+      if needsMasters, !access.isOffline, user.link.isInDoubt { return nil }
       guard let found = try await SavedObjects(access: access).file(ids[0]) else { return nil }
       return try await SealedBatch(
         FetchedFile(found.file, in: .success(found.view), wantsContent: withContents), access)
@@ -149,7 +151,7 @@ struct ObjectReader: Sendable {
   func source(of opened: CaseFile) -> SealedSource {
     user.reads.source(
       of: opened.description.id, in: opened.view.id,
-      maximumAgeMilliseconds: access.maximumAgeMilliseconds
+      maximumAgeMilliseconds: access.maximumAgeMilliseconds, outwaitsCuts: !access.isOffline
     ) { access.context }
   }
 
@@ -207,9 +209,9 @@ struct ObjectReader: Sendable {
     return access.isCoveredByWatch ? cache.known.withLock { find(&$0) } : nil
   }
 
-  private func orSaved<Value>(_ current: () async throws -> Value, saved: () async throws -> Value?)
-    async throws -> Value
-  {
+  private func orSaved<Value>(
+    _ current: () async throws -> Value, saved: () async throws -> Value?, mayRepeat: Bool = true
+  ) async throws -> Value {
     if let outage = user.link.outage, access.maximumAgeMilliseconds == 0 || access.isOffline {
       if let value = try await saved() { return value }
       if access.isOffline { throw outage }
@@ -217,8 +219,9 @@ struct ObjectReader: Sendable {
     do { return try await current() } catch let error as RPCError
       where error.reason == .mastersUnreachable
     {
-      guard let value = try await saved() else { throw error }
-      return value
+      if let value = try await saved() { return value }
+      guard mayRepeat, !access.isOffline, await user.link.outwaitDoubt() else { throw error }
+      return try await orSaved(current, saved: saved, mayRepeat: false)
     }
   }
 }
