@@ -24,12 +24,15 @@ extension ImageUser {
       user: self, context: call.context, purpose: request.purpose,
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, use: request.recent ? .export : .exact
     )
+    var ahead = FilesAhead(for: access)
     while !rest.isEmpty {
+      try await ahead.wait(for: rest)
       let batch: SealedBatch
       do {
         batch = try await access.reader.batch(Array(rest), withContents: true)
       } catch  where rest.startIndex > 0 { return }
       defer { batch.memory?.leave() }
+      ahead.start(after: batch, of: rest)
       for fetched in batch.files {
         var opened: CaseFile
         var metadata: FileMetadata
