@@ -16,6 +16,8 @@ struct CatalogueView: Sendable {
   static let maximumNamed = 1000
   /// The number of rows that are read at once. Queries wait for the catalogue during such a read.
   static let pageRows = 200
+  /// The number of objects that are listed at once. A listing also reads several series at once.
+  private static let objectsAtOnce = 4
 
   /// Converts the ids of a request to subjects, and omits invalid ids. Throws if there are too
   /// many.
@@ -58,11 +60,13 @@ struct CatalogueView: Sendable {
   func entries(_ ids: [FileID]) async throws -> (stored: [FileEntry], unreadable: [[UInt8]]) {
     var entries: [FileEntry] = []
     var unreadable: [[UInt8]] = []
-    for (id, known) in zip(ids, try await index.files(ids)) {
+    let known = try await index.files(ids)
+    let fetched = zip(ids, known).filter { $1 == nil }.map(\.0).loading { try await fetch($0) }
+    for (id, known) in zip(ids, known) {
       do {
         if let known {
           entries.append(known.entry)
-        } else if let (view, file) = try await fetch(id) {
+        } else if let (view, file) = try await fetched.next()?.1 {
           entries.append(view.summarisedEntry(of: file))
         }
       } catch  where !ResultRelay.endsQuery(RPCError(answering: error)) {
@@ -90,22 +94,29 @@ struct CatalogueView: Sendable {
     return await access.user.centralFiles.completed(rows, access)
   }
 
-  /// Calls `take` for each object of a series. If an object is written anew meanwhile, its
-  /// successor follows, so a file may come twice.
+  /// Calls `take` for each object of some series, with what `load` has returned for it. If an
+  /// object is written anew meanwhile, its successor follows, so a file may come twice.
   ///
   /// - Parameter take: returns the number of files that it has found.
-  func forEachObject(ofSeries number: UInt32, _ take: (CatalogueObject) async throws -> Int)
-    async throws
-  {
+  func forEachObject<Value: Sendable>(
+    ofSeries numbers: [UInt32],
+    loading load: @escaping @Sendable (CatalogueObject) async throws -> Value,
+    _ take: (CatalogueObject, Value) async throws -> Int
+  ) async throws {
     var seen: Set<ObjectID> = []
     for _ in 0..<4 {
-      let ids = try await index.objects(ofSeries: number).filter { seen.insert($0).inserted }
+      var ids: [ObjectID] = []
+      for number in numbers {
+        ids += try await index.objects(ofSeries: number).filter { seen.insert($0).inserted }
+      }
       var isWhole = true
       for start in stride(from: 0, to: ids.count, by: Self.pageRows) {
-        for object in try await index.objects(Array(ids[start...].prefix(Self.pageRows))) {
-          if let object, !access.admits(object.common) { continue }
-          if let object, try await take(object) >= object.visibleFiles { continue }
-          isWhole = false
+        let objects = try await index.objects(Array(ids[start...].prefix(Self.pageRows)))
+        if objects.contains(where: { $0 == nil }) { isWhole = false }
+        let admitted = objects.compactMap { $0 }.filter { access.admits($0.common) }
+        let atOnce = Self.objectsAtOnce * min(2, numbers.count)
+        for try await (object, value) in admitted.loading(atOnce: atOnce, load) {
+          if try await take(object, value) < object.visibleFiles { isWhole = false }
         }
       }
       if isWhole { return }
@@ -123,15 +134,15 @@ struct CatalogueView: Sendable {
   func files(ofSeries number: UInt32, isBrief: Bool = true) async throws -> [FileEntry] {
     var files: [FileEntry] = []
     var seen: Set<[UInt8]> = []
-    try await forEachObject(ofSeries: number) { object in
-      var found = [object.file(0).entry]
+    try await forEachObject(ofSeries: [number]) { object -> [FileEntry]? in
+      guard object.isPartial else { return [object.file(0).entry] }
       do {
-        if object.isPartial {
-          found = try await descriptions(in: object.id, isBrief: isBrief).map(object.entry)
-        }
+        return try await descriptions(in: object.id, isBrief: isBrief).map(object.entry)
       } catch let error as RPCError where error.reason == .mastersUnreachable && access.isOffline {
-        return object.visibleFiles
+        return nil
       }
+    } _: { object, found in
+      guard let found else { return object.visibleFiles }
       files += found.filter { seen.insert($0.fileID).inserted }
       return found.count
     }

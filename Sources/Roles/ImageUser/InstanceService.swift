@@ -9,7 +9,7 @@ import RPC
 import SiteRules
 
 /// Returns parts and other encodings of DICOM files: their attributes, and their frames.
-struct InstanceService {
+struct InstanceService: Sendable {
   let user: ImageUser
   let context: CallContext
   private let access: CaseAccess
@@ -43,34 +43,45 @@ struct InstanceService {
     try await sendHeaders(of: files, to: call)
     if wider.isEmpty { return }
     let view = try await CatalogueView(current: access)
-    var sent = Set<UInt32>()
-    for subject in wider {
-      try await view.forEachSeries(of: subject) { _, number in
-        guard sent.insert(number).inserted else { return }
-        var seen: Set<FileID> = []
-        try await view.forEachObject(ofSeries: number) { object in
-          guard object.common.metadata?.dicom != nil else { return object.visibleFiles }
-          let files = try await self.files(of: object.id)
-          for file in files where seen.insert(file.description.id).inserted {
-            try await sendHeader(of: file, to: call)
-          }
-          return files.count
-        }
+    var numbers: [UInt32] = []
+    var known: Set<UInt32> = []
+    let series = wider.loading { subject in
+      var own: [UInt32] = []
+      try await view.forEachSeries(of: subject) { own.append($1) }
+      return own
+    }
+    for try await (_, own) in series { numbers += own.filter { known.insert($0).inserted } }
+    var seen: Set<FileID> = []
+    try await view.forEachObject(ofSeries: numbers) { object in
+      object.common.metadata?.dicom == nil ? nil : try await self.files(of: object.id)
+    } _: { object, files in
+      guard let files else { return object.visibleFiles }
+      for file in files where seen.insert(file.description.id).inserted {
+        try await sendHeader(of: file, to: call)
       }
+      return files.count
     }
   }
 
   private func sendHeaders(of ids: [FileID], to call: HeadersCall) async throws {
-    var last: [CaseFile] = []
-    for (at, id) in ids.enumerated() {
-      if let file = last.first(where: { $0.description.id == id }) {
-        try await sendHeader(of: file, to: call)
-      } else if let opened = try await described(id) {
-
+    var rest = ids[...]
+    while !rest.isEmpty {
+      var previous: ObjectID?
+      var listed: [FileID: CaseFile] = [:]
+      for try await (_, opened) in rest.loading(mayEndEarly: true, described) {
+        rest.removeFirst()
+        guard let opened else { continue }
         try await sendHeader(of: opened, to: call)
-        if min(opened.view.visibleFiles, ids.count - at) >= Self.fewestFromObject {
-          last = try await files(of: opened.view.id)
-        }
+        // The second file of an object suggests that the others follow.
+        guard exchange(&previous, with: opened.view.id) == opened.view.id,
+          min(opened.view.visibleFiles, rest.count) >= Self.fewestFromObject
+        else { continue }
+        for file in try await files(of: opened.view.id) { listed[file.description.id] = file }
+        break
+      }
+      while let file = rest.first.flatMap({ listed[$0] }) {
+        rest.removeFirst()
+        try await sendHeader(of: file, to: call)
       }
     }
   }
@@ -129,7 +140,7 @@ struct InstanceService {
 
   /// Fetches a file's description. Returns nil if the file is gone or withheld, or if its record
   /// does not open.
-  private func described(_ id: FileID) async throws -> CaseFile? {
+  @Sendable private func described(_ id: FileID) async throws -> CaseFile? {
     do {
       return try await access.fetch(id, withContent: false)
     } catch let error as RPCError where error.code == .notFound {

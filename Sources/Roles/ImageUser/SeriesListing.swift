@@ -9,6 +9,8 @@ import SiteRules
 
 /// Answers `ListSeries` from the catalogue.
 struct SeriesListing {
+  private typealias Row = (entry: SeriesEntry, number: UInt32)
+
   private let call: ServerCall<ListSeriesRequest, ListSeriesReply>
   private let request: ListSeriesRequest
   private let view: CatalogueView
@@ -97,10 +99,8 @@ struct SeriesListing {
       // One more row shows whether the limit cuts the list.
       let wanted = min(left + 1, CatalogueView.pageRows)
       let rows = try await scope.series(meeting: condition, after: position, limit: wanted)
-      for row in rows.prefix(left) {
-        try await add(row.entry, number: row.number)
-        position = row.position
-      }
+      try await add(rows.prefix(left).map { ($0.entry, $0.number) })
+      position = rows.prefix(left).last?.position ?? position
       if rows.count > left { reply.next = UInt64(position) }
       guard rows.count <= left, rows.count == wanted else { break }
       left -= rows.count
@@ -133,36 +133,58 @@ struct SeriesListing {
   private mutating func add(_ subjects: [Subject], at site: String?, in scope: CatalogueView)
     async throws
   {
-    for subject in subjects {
-      try await scope.forEachSeries(of: subject) { entry, number in
-        guard site == nil || site == entry.central?.site,
-          subject.level == .file || !numbers.contains(number) && !omitted.contains(number)
-        else { return }
-        try await add(entry, number: number)
+    var rows: [Row] = []
+    var seen: Set<UInt32> = []
+    let found = subjects.loading { subject in
+      var own: [Row] = []
+      try await scope.forEachSeries(of: subject) { own.append(($0, $1)) }
+      return own
+    }
+    for try await (subject, own) in found {
+      rows += own.filter { entry, number in
+        guard site == nil || site == entry.central?.site else { return false }
+        return seen.insert(number).inserted || subject.level == .file
       }
+      if rows.count >= CatalogueView.pageRows { try await add(exchange(&rows, with: [])) }
+    }
+    try await add(rows)
+  }
+
+  private mutating func add(_ rows: [Row]) async throws {
+    let reader = SeriesContents.Reader(request: request, view: view)
+    let contents = rows.loading(atOnce: reader.atOnce) {
+      try await reader.contents(of: $0.entry, number: $0.number)
+    }
+    for try await (row, contents) in contents {
+      try await add(row.entry, number: row.number, contents)
     }
   }
 
-  private mutating func add(_ entry: SeriesEntry, number: UInt32) async throws {
+  private mutating func add(_ entry: SeriesEntry, number: UInt32, _ contents: SeriesContents)
+    async throws
+  {
     let central = entry.central ?? FileEntry()
     let permit: Permit
     do { permit = try view.access.decide(central).get() } catch {
       omitted.insert(number)
-      if central.isHeld, isAboutFiles { return try await add(pseudonymised: entry, number: number) }
+      if central.isHeld, isAboutFiles {
+        return try await add(pseudonymised: entry, number: number, contents.verdicts)
+      }
       return try await omit(central, files: entry.files, because: error)
     }
     if numbers.insert(number).inserted { files += entry.files }
     if let patient = PatientID(central.patientID) { patients.insert(patient) }
     if let study = StudyID(central.studyID) { studies.insert(study) }
-    if isAboutFiles { return try await add(pseudonymised: entry, number: number) }
+    if isAboutFiles {
+      return try await add(pseudonymised: entry, number: number, contents.verdicts)
+    }
     var entry = entry
-    if request.withFeatures { entry.features = try await features(of: entry, number: number) }
+    let leaving = contents.leaving
+    if request.withFeatures { entry.features = try await features(ofSeries: number, leaving) }
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central, permit)
     guard request.withFiles else { return }
-    let isNamed = !request.ids.isEmpty || request.filter?.names.isEmpty == false
-    let found = try await view.files(ofSeries: number, isBrief: !isNamed)
+    let found = contents.files
     if view.access.isOffline { omittedFiles += entry.files - min(entry.files, UInt64(found.count)) }
-    let leaving = try await leavingFiles(of: entry, number: number)
     for var file in found {
       if let leaving {
         guard let own = leaving[file.fileID] else { continue }
@@ -173,45 +195,11 @@ struct SeriesListing {
     }
   }
 
-  /// Returns the permits for the files of a series if they can differ, as they can for researchers.
-  private func leavingFiles(of series: SeriesEntry, number: UInt32) async throws
-    -> [[UInt8]: Permit]?
-  {
-    guard view.access.purpose == .research, series.central?.site == view.access.user.site else {
-      return nil
-    }
-    let all = try await verdicts(ofSeries: number)
-    return Dictionary(
-      all.compactMap { file in (try? file.verdict.get()).map { (file.entry.fileID, $0) } }
-    ) { $1 }
-  }
-
-  /// Returns the pseudonymised files of a series, with what the gate says about each.
-  private func verdicts(ofSeries number: UInt32) async throws
-    -> [(entry: FileEntry, verdict: Result<Permit, Gate.Refusal>)]
-  {
-    let research = CatalogueView(
-      index: index,
-      access: CaseAccess(
-        user: view.access.user.pseudonymised, context: call.context, purpose: .research))
-    var scope = view.access
-    scope.listsHeld = true
-    var files: [(entry: FileEntry, verdict: Result<Permit, Gate.Refusal>)] = []
-    var seen: Set<[UInt8]> = []
-    try await CatalogueView(index: index, access: scope).forEachObject(ofSeries: number) { object in
-      let found = try await research.verdicts(in: object.id)
-      if !object.common.withheld || object.common.isHeld {
-        files += found.files.filter { seen.insert($0.entry.fileID).inserted }
-      }
-      return found.listed
-    }
-    return files
-  }
-
   /// Lists a series with its pseudonymised files. Only ids come from the catalogue, which has
   /// names.
-  private mutating func add(pseudonymised series: SeriesEntry, number: UInt32) async throws {
-    let all = try await verdicts(ofSeries: number)
+  private mutating func add(
+    pseudonymised series: SeriesEntry, number: UInt32, _ all: [SeriesContents.Verdict]
+  ) async throws {
     var found: [(file: FileEntry, permit: Permit)] = []
     for (entry, verdict) in all {
       guard case .success(let permit) = verdict, !entry.isHeld else { continue }
@@ -266,8 +254,7 @@ struct SeriesListing {
     try await add(omission)
   }
 
-  /// Whether the gate is asked about each file of the listed series.
-  private var isAboutFiles: Bool { request.pseudonymised || request.purpose == .research }
+  private var isAboutFiles: Bool { request.isAboutFiles }
 
   /// Tells a researcher how many files have no pseudonymised form, and nothing else about them.
   private mutating func omitWithoutForm(_ files: UInt64, of series: [UInt8] = []) async throws {
@@ -281,13 +268,15 @@ struct SeriesListing {
     reply.omissions.append(omission)
   }
 
-  private func features(of series: SeriesEntry, number: UInt32) async throws -> [SliceFeatures] {
+  private func features(ofSeries number: UInt32, _ leaving: [[UInt8]: Permit]?) async throws
+    -> [SliceFeatures]
+  {
     var all: [SliceFeatures] = []
     let encoders = view.access.user.models.encoders.all
-    let leaving = try await leavingFiles(of: series, number: number)
-    try await view.forEachObject(ofSeries: number) { object in
-      for picture in try await index.pictures(of: object.id) where all.count < Self.maximumFeatures
-      {
+    try await view.forEachObject(ofSeries: [number]) { [index] in
+      try await index.pictures(of: $0.id)
+    } _: { object, pictures in
+      for picture in pictures where all.count < Self.maximumFeatures {
         guard let file = object.namedFile(UInt32(picture.file)),
           leaving == nil || leaving?[file.entry.fileID] != nil
         else { continue }

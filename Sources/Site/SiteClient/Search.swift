@@ -32,7 +32,6 @@ package struct Search {
   private var answered: Set<[UInt8]> = []
   /// The matches so far, with those before the page.
   private var matches = 0
-  private var lastPatient: (id: PatientID, counts: [Int])?
   private var opened = 0
   /// The number of DICOM objects whose attributes could not be read.
   package private(set) var unreadable = 0
@@ -93,21 +92,25 @@ package struct Search {
         // Each instance has its own values.
         if query.level < .instance { set.add(derived, of: series) }
         guard query.keys.filter({ set[$0.path[0]] != nil }).match(set) else { continue }
-        if let patient = PatientID(series.central?.patientID ?? []) {
-          try await addCounts(ofPatient: patient, to: &set)
-        }
-        let row = Match(attributes: set, series: series, instance: central)
-        if query.level == .instance { try await add(instancesOf: row) } else { rows.append(row) }
+        rows.append(Match(attributes: set, series: series, instance: central))
       }
     }
-    try await add(rows)
+    try await addCountsOfPatients(to: &rows)
+    guard query.level == .instance else { return try await add(rows) }
+    let listed = rows.loading(mayEndEarly: true) { [library] in
+      try await library.instances(of: $0.series)
+    }
+    while !isFull, let (row, instances) = try await listed.next() {
+      try await add(instances, of: row)
+    }
+    try await take([])
   }
 
-  private mutating func add(instancesOf row: Match) async throws {
+  private mutating func add(_ all: [Instance], of row: Match) async throws {
     try count(opened: 10)
     let number = query.values(of: .instanceNumber).first.flatMap { UInt32($0) }
     // The catalogue has 0 also for a number that is absent or negative.
-    let instances = try await library.instances(of: row.series).filter {
+    let instances = all.filter {
       number == nil || $0.dicom.instanceNumber == number
     }
     for start in stride(from: 0, to: instances.count, by: Self.rowsAtOnce) where !isFull {
@@ -118,16 +121,24 @@ package struct Search {
     }
   }
 
-  private mutating func addCounts(ofPatient id: PatientID, to set: inout DataSet) async throws {
+  private mutating func addCountsOfPatients(to rows: inout [Match]) async throws {
     guard DicomTag.countsOfPatient.contains(where: wanted.contains) else { return }
-    if lastPatient?.id != id {
-      try count(opened: 1)
-      let all = try await library.site.series(of: [id.bytes]).filter { Instance($0.central) != nil }
-      let studies = Set(all.map(\.central?.studyID))
-      lastPatient = (id, [studies.count, all.count, Int(clamping: all.fileCount)])
+    let places = Dictionary(grouping: rows.indices) {
+      PatientID(rows[$0].series.central?.patientID ?? [])
     }
-    for (tag, count) in zip(DicomTag.countsOfPatient, lastPatient?.counts ?? []) {
-      set.set(tag, count)
+    let patients = places.keys.compactMap { $0 }.sorted()
+    try count(opened: patients.count)
+    let listed = patients.loading { [library] in try await library.site.series(of: [$0.bytes]) }
+    for try await (patient, series) in listed {
+      let all = series.filter { Instance($0.central) != nil }
+      let counts = [
+        Set(all.map(\.central?.studyID)).count, all.count, Int(clamping: all.fileCount),
+      ]
+      for place in places[patient] ?? [] {
+        for (tag, count) in zip(DicomTag.countsOfPatient, counts) {
+          rows[place].attributes.set(tag, count)
+        }
+      }
     }
   }
 

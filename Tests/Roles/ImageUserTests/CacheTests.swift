@@ -13,7 +13,7 @@ import Testing
 @testable import ImageUser
 
 extension UserFixture {
-  fileprivate static func caching(
+  static func caching(
     like other: UserFixture? = nil, site: String = "main", network: TestNetwork? = nil
   ) async throws -> UserFixture {
     let folder = try other?.folder ?? TemporaryDirectory()

@@ -90,22 +90,26 @@ struct GetCommand: ClusterCommand {
     -> [FileEntry]
   {
     var files: [FileEntry] = []
-    for named in targets {
-      var request = ListSeriesRequest(withFiles: true, maximumAgeMilliseconds: age.milliseconds)
+    let listed = targets.loading { [age = age.milliseconds] named in
+      var request = ListSeriesRequest(withFiles: true, maximumAgeMilliseconds: age)
       switch named.target.name {
       case .id(let id): request.ids = [id]
       case .patient(let id): request.filter = SeriesFilter(patients: [id.withoutOuterBlanks])
       default: request.filter = SeriesFilter(names: [named.text.withoutOuterBlanks])
       }
-      let before = files.count
+      var own: [FileEntry] = []
       let end = try await during("listing the series") {
-        try await user.forEach(in: request) { if case .file(let file) = $0 { files.append(file) } }
+        try await user.forEach(in: request) { if case .file(let file) = $0 { own.append(file) } }
       }
+      return (own, end)
+    }
+    for try await (named, (own, end)) in listed {
       if let time = Timestamp(nonzero: end.asOfMilliseconds) {
-        if end.omittedFiles > 0 || files.count == before { throw end.outage }
+        if end.omittedFiles > 0 || own.isEmpty { throw end.outage }
         Self.warn(asOf: time, output)
       }
-      guard files.count > before else { throw CommandFailure.unknown(named.text) }
+      guard !own.isEmpty else { throw CommandFailure.unknown(named.text) }
+      files += own
     }
     var seen: Set<[UInt8]> = []
     return files.filter { seen.insert($0.fileID).inserted }

@@ -48,10 +48,8 @@ struct Targets: ParsableArguments, Sendable {
 
   func resolved(by complete: IDCompletion) async throws -> [Named] {
     var named: [Named] = []
-    for word in words {
-      let name =
-        try await complete.id(beginning: word).map(SubjectTarget.Name.id)
-        ?? .uid(word.withoutOuterBlanks)
+    for try await (word, id) in words.loading({ try await complete.id(beginning: $0) }) {
+      let name = id.map(SubjectTarget.Name.id) ?? .uid(word.withoutOuterBlanks)
       named.append(Named(text: word, target: SubjectTarget(name: name)))
     }
     return named

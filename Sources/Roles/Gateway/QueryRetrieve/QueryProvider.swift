@@ -125,9 +125,9 @@ struct QueryProvider: Sendable {
     var objects: [OutgoingObject] = []
     var unreadable = 0
     try await Search(query, in: library) { matches in
-      for match in matches {
+      let listed = matches.loading { try await library.readableInstances(of: $0.series) }
+      for try await (_, found) in listed {
         try await requester.checkCancellation()
-        let found = try await library.readableInstances(of: match.series)
         unreadable += found.unreadable
         objects += found.instances.filter {
           named?.contains($0.dicom.instanceUid) ?? true

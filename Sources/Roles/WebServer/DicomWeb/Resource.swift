@@ -45,8 +45,8 @@ struct Resource: Sendable {
   func instances() async throws -> [Instance] {
     if context.names.count >= 3 { return [try await instance()] }
     var all: [Instance] = []
-    for series in try await series() {
-      all += try await instances(of: series)
+    for try await (_, own) in try await series().loading({ try await instances(of: $0) }) {
+      all += own
       guard all.count <= ExportRoutes.maximumFiles else {
         throw Problem(413, "This study has more than \(ExportRoutes.maximumFiles) instances.")
       }

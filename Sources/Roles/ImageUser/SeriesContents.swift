@@ -1,0 +1,72 @@
+import Catalogue
+import Messages
+import SiteRules
+
+/// What a listing needs from the masters for one series. Parts that it does not need are empty.
+struct SeriesContents: Sendable {
+  typealias Verdict = (entry: FileEntry, verdict: Result<Permit, Gate.Refusal>)
+
+  /// The files in anatomical order.
+  var files: [FileEntry] = []
+  /// The pseudonymised files, with what the gate says about each.
+  var verdicts: [Verdict] = []
+  /// The permits for the files by their ids, if they can differ, as they can for researchers.
+  var leaving: [[UInt8]: Permit]?
+
+  struct Reader: Sendable {
+    let request: ListSeriesRequest
+    let view: CatalogueView
+
+    /// The number of series that are worth reading at once.
+    var atOnce: Int { request.isAboutFiles || request.withFiles || request.withFeatures ? 8 : 1 }
+
+    func contents(of series: SeriesEntry, number: UInt32) async throws -> SeriesContents {
+      var contents = SeriesContents()
+      guard atOnce > 1 else { return contents }
+      let central = series.central ?? FileEntry()
+      let isAdmitted = (try? view.access.decide(central).get()) != nil
+      if request.isAboutFiles {
+        if isAdmitted || central.isHeld { contents.verdicts = try await verdicts(ofSeries: number) }
+        return contents
+      }
+      guard isAdmitted else { return contents }
+      if request.withFiles {
+        let isNamed = !request.ids.isEmpty || request.filter?.names.isEmpty == false
+        contents.files = try await view.files(ofSeries: number, isBrief: !isNamed)
+      }
+      if view.access.purpose == .research, central.site == view.access.user.site {
+        let permits = try await verdicts(ofSeries: number).compactMap { file in
+          (try? file.verdict.get()).map { (file.entry.fileID, $0) }
+        }
+        contents.leaving = Dictionary(permits) { $1 }
+      }
+      return contents
+    }
+
+    private func verdicts(ofSeries number: UInt32) async throws -> [Verdict] {
+      let access = view.access
+      let research = CatalogueView(
+        index: view.index,
+        access: CaseAccess(
+          user: access.user.pseudonymised, context: access.context, purpose: .research))
+      var scope = access
+      scope.listsHeld = true
+      var files: [Verdict] = []
+      var seen: Set<[UInt8]> = []
+      try await CatalogueView(index: view.index, access: scope).forEachObject(ofSeries: [number]) {
+        try await research.verdicts(in: $0.id)
+      } _: { object, found in
+        if !object.common.withheld || object.common.isHeld {
+          files += found.files.filter { seen.insert($0.entry.fileID).inserted }
+        }
+        return found.listed
+      }
+      return files
+    }
+  }
+}
+
+extension ListSeriesRequest {
+  /// Whether the gate is asked about each file of the listed series.
+  var isAboutFiles: Bool { pseudonymised || purpose == .research }
+}
