@@ -42,6 +42,15 @@ doors: ## compare each door with Orthanc and restic; SERIES=a CT, DATA=mixed DIC
 	@.build-lab/python/bin/python -m cluster.lab.bench.doors $(STEPS) --series '$(SERIES)' \
 	  --mixed '$(DATA)' --pictures '$(IMAGES)' $(ARGUMENTS)
 
+sweep: export PYTHONPATH = $(CURDIR)/Clients/python:$(CURDIR)/Tests/Interop
+sweep: ## time all doors near, far and with buckets, and the roles' memory; SERIES=a CT, DATA=mixed DICOM
+	@cluster/install-dependencies.sh dcmtk
+	@cluster/python-environment.sh .build-lab/python cluster/lab/requirements.txt
+	@cluster/lab/conda-environment.sh .build-servers/minio minio-server
+	@$(PROGRAMS)
+	@PATH="$(CURDIR)/.build-servers/minio/bin:$$PATH" .build-lab/python/bin/python \
+	  -m cluster.lab.bench.sweep $(STEPS) --series '$(SERIES)' --mixed '$(DATA)' $(ARGUMENTS)
+
 segments: build ## compare segment files with the raw disk; DIR=folder on that disk
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench segments --dir "$(or $(DIR),$(CURDIR))" --json
 

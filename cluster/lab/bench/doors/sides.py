@@ -99,16 +99,18 @@ class Ours(Side):
 
     title = "SFMEDIR"
 
-    def __init__(self, lab: Lab, encoder: Path) -> None:
-        self._sites = Sites(lab, "--masters", 2, "--slaves", 5, "--encoder", encoder)
-        self.cluster = self._sites.cluster
-        self._gateway = self._sites.gateway
+    def __init__(self, lab: Lab, encoder: Path, masters: int = 2, **tables: str) -> None:
+        """`tables` has additions to the configuration of each role, as for `Lab.cluster`."""
+        options = ("--masters", masters, "--slaves", 5, "--encoder", encoder)
+        self.sites = Sites(lab, *options, **tables)
+        self.cluster = self.sites.cluster
+        self._gateway = self.sites.gateway
         self._gateway.start(lab)
         self._gateway.let_read(STATION, "station")
         self.dicom_port = self._gateway.port
         self.station_port = self._gateway.pacs_port
         self.pids = nodes(self.cluster) | {"pacs-1": self._gateway.process.pid}
-        root, token = self._sites.home
+        root, token = self.sites.home
         super().__init__(root, {"Authorization": f"Bearer {token}"})
 
     def finish(self) -> None:
@@ -127,7 +129,7 @@ class Ours(Side):
         return self.request("POST", f"api/export?uid={series}")
 
     def volume(self, series: str) -> NDArray[np.float32]:
-        archive = self._sites.python
+        archive = self.sites.python
         return np.asarray(archive.volume(archive.cases(uid=series).id[0]).values)
 
 

@@ -1,0 +1,51 @@
+"""The processor time and the memory of daemons, with the processes that read pictures for them."""
+
+import collections
+import contextlib
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from cluster.lab.harness import peak_mebibytes
+
+
+def _children() -> dict[int, list[int]]:
+    children = collections.defaultdict(list)
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            children[int(stat.read_text().rpartition(")")[2].split()[1])].append(
+                int(stat.parent.name)
+            )
+    return children
+
+
+class Processes:
+    def __init__(self, pids: Callable[[], dict[str, int]]) -> None:
+        """`pids` returns the present process of each daemon."""
+        self._pids = pids
+        self._peaks: dict[tuple[str, bool], float] = collections.defaultdict(float)
+
+    def sample(self) -> dict[int, float]:
+        """Notes the peaks of memory. Returns the processor milliseconds of each process."""
+        children = _children()
+        used = {}
+        for name, daemon in self._pids().items():
+            for pid in (daemon, *children[daemon]):
+                # A reader may end at any time.
+                with contextlib.suppress(OSError, TypeError):
+                    # The clock of clock_getcpuclockid(3), which Python lacks.
+                    used[pid] = time.clock_gettime_ns(~pid << 3 | 2) / 1e6
+                    key = (name.rsplit("-", 1)[0], pid == daemon)
+                    self._peaks[key] = max(self._peaks[key], peak_mebibytes(pid))
+        return used
+
+    def milliseconds_since(self, before: dict[int, float]) -> float:
+        return sum(used - before.get(pid, 0) for pid, used in self.sample().items())
+
+    def peaks(self) -> Iterator[str]:
+        """Yields the largest daemon of each role, and its largest reader."""
+        for role in sorted({role for role, _ in self._peaks}):
+            reader = self._peaks.get((role, False))
+            yield f"{role:10}{self._peaks[role, True]:6.0f}" + (
+                f", a reader {reader:.0f}" if reader else ""
+            )
