@@ -25,6 +25,8 @@ extension ImageUser {
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, use: request.recent ? .export : .exact
     )
     var ahead = FilesAhead(for: access)
+    // The position of the first file that the audit lacks.
+    var unaudited = 1
     while !rest.isEmpty {
       try await ahead.wait(for: rest)
       let batch: SealedBatch
@@ -51,8 +53,15 @@ extension ImageUser {
           }
         } catch  where rest.startIndex > 0 { return }
         defer { opened.memory?.leave() }
-        if rest.startIndex > 0 { call.context.audit(files: [fetched.file.fileID]) }
+        let isAudited = rest.startIndex < unaudited
+        if !isAudited { call.context.audit(files: [fetched.file.fileID]) }
         rest.removeFirst()
+        if !isAudited || rest.startIndex == 1 {
+          // Each entry of the audit costs a flush, so it also names the files that follow.
+          let following = await access.admittedRun(of: rest)
+          call.context.audit(files: following.map(\.bytes))
+          unaudited = rest.startIndex + following.count
+        }
         try await call.send(
           GetFileHeader(
             fileID: fetched.file.fileID, site: opened.view.record.site, metadata: metadata,
