@@ -2,7 +2,7 @@
 
 There is no peer: the table shows which job is slow, and whether its size, a bucket or the distance
 makes it so. Each cell has the client's wait and the daemons' processor time, in milliseconds. A
-second table has the peak resident memory of each role. The exit code is 1 if a job has failed."""
+second table has the memory of each role. The exit code is 1 if a job has failed."""
 
 import argparse
 import os
@@ -83,7 +83,7 @@ def main() -> int:
     warnings.simplefilter("ignore")
     jobs = [job for job in JOBS if re.search(options.only, job.name)]
     cells: Cells = {}
-    memory: list[str] = []
+    memory = [f"{'memory, MiB':18}{'start':>8}{'peak':>8}{'reader':>8}"]
     failures = 0
     try:
         with tempfile.TemporaryDirectory(prefix="sfmedir-sweep-") as root:
@@ -92,11 +92,11 @@ def main() -> int:
                 with tempfile.TemporaryDirectory(dir=root) as folder, Lab(Path(folder)) as lab:
                     site = Site(lab, setting, options.encoder)
                     failures += sweep(site, jobs, inputs, cells)
-                    memory += [f"{setting:8}{line}" for line in site.processes.peaks()]
+                    memory += [f"{setting:8}{line}" for line in site.processes.memory()]
     except Failure as problem:
         print(f"bench-sweep: {problem}", file=sys.stderr)
         return 1
-    print(*table(cells, options.settings), "", "peak resident memory, MiB", *memory, sep="\n")
+    print(*table(cells, options.settings), "", *memory, sep="\n")
     return 1 if failures else 0
 
 

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import re
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -19,11 +20,22 @@ def _children() -> dict[int, list[int]]:
     return children
 
 
+def _proportional_mebibytes(pid: int) -> float:
+    """The resident memory of a process, with only its share of the pages that others map too."""
+    sizes = re.findall(r"Pss: +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text())
+    return int(sizes[0]) / 1024
+
+
 class Processes:
     def __init__(self, pids: Callable[[], dict[str, int]]) -> None:
         """`pids` returns the present process of each daemon."""
         self._pids = pids
         self._peaks: dict[tuple[str, bool], float] = collections.defaultdict(float)
+        children = _children()
+        self._at_start = {
+            name.rsplit("-", 1)[0]: sum(map(_proportional_mebibytes, (pid, *children[pid])))
+            for name, pid in pids().items()
+        }
 
     def sample(self) -> dict[int, float]:
         """Notes the peaks of memory. Returns the processor milliseconds of each process."""
@@ -42,10 +54,9 @@ class Processes:
     def milliseconds_since(self, before: dict[int, float]) -> float:
         return sum(used - before.get(pid, 0) for pid, used in self.sample().items())
 
-    def peaks(self) -> Iterator[str]:
-        """Yields the largest daemon of each role, and its largest reader."""
-        for role in sorted({role for role, _ in self._peaks}):
-            reader = self._peaks.get((role, False))
-            yield f"{role:10}{self._peaks[role, True]:6.0f}" + (
-                f", a reader {reader:.0f}" if reader else ""
-            )
+    def memory(self) -> Iterator[str]:
+        """Yields for each role the share of a new daemon with its readers, and the highest peaks of
+        a daemon and of a reader."""
+        for role, share in self._at_start.items():
+            reader = f"{self._peaks[role, False]:8.0f}" if self._peaks[role, False] else ""
+            yield f"{role:10}{share:8.0f}{self._peaks[role, True]:8.0f}{reader}"

@@ -43,7 +43,7 @@ class Site:
         tables = {} if setting == "near" else {"mu": "arrival_bytes = 0"}
         if setting == "buckets":
             server = Server(lab, "minio")
-            proxy = Proxy(lab, server)
+            proxy: Any = Proxy(lab, server)
             proxy.delay_seconds = ROUND_TRIP_SECONDS
             tables["scs"] = server.settings(
                 proxy.port, upload_after_seconds=1, keep_local_seconds=0
@@ -53,7 +53,7 @@ class Site:
         self.cluster = self.doors.cluster
         self.gateway = self.doors.sites.gateway
         if setting == "far":
-            wan = Wan(lab, self.cluster)
+            wan: Any = Wan(lab, self.cluster)
             wan.hospital.seconds = wan.slaves.seconds = ROUND_TRIP_SECONDS
         port = self.doors.station_port
         self.station = lab.start(
@@ -81,9 +81,8 @@ class Site:
         self._scratch.mkdir()
         self.start_watch()
         job.work(self, one)
-        return 1000 * (time.monotonic() - self._began), self.processes.milliseconds_since(
-            self._used
-        )
+        seconds = time.monotonic() - self._began
+        return 1000 * seconds, self.processes.milliseconds_since(self._used)
 
     def path(self, name: str = "out") -> Path:
         """Returns a path that is deleted before the next job."""
