@@ -25,6 +25,28 @@ import Testing
     }
   }
 
+  @Test func shortSleepsEndBeforeALongOneWhichACancellationEnds() async throws {
+    let long = Task { try await SystemClock().sleep(for: .hours(1)) }
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      for microseconds in (0..<200).map({ $0 * 37 % 200 * 10 }) {
+        group.addTask {
+          let clock = SystemClock()
+          let end = clock.now + .microseconds(microseconds)
+          try await clock.sleep(for: .microseconds(microseconds))
+          #expect(clock.now >= end)
+        }
+      }
+      try await group.waitForAll()
+    }
+    long.cancel()
+    await #expect(throws: CancellationError.self) { try await long.value }
+    let cancelled = Task {
+      withUnsafeCurrentTask { $0?.cancel() }
+      try await SystemClock().sleep(for: .hours(1))
+    }
+    await #expect(throws: CancellationError.self) { try await cancelled.value }
+  }
+
   @Test func aQueueBorrowsNoMoreThreadsThanItsWidthAndKeepsTheOrder() {
     let threads = HeldThreads()
     let queue = Runtime(threads: threads).run { BlockingQueue(width: 2) }

@@ -28,7 +28,6 @@ public final class SystemThreads: Threads {
   }
 
   public static let shared = SystemThreads()
-  private static let timers = TimerThread()
   private let state = Locked(State())
 
   public func run(_ job: @escaping @Sendable () -> Void) {
@@ -48,7 +47,8 @@ public final class SystemThreads: Threads {
   }
 
   public func schedule(after delay: Duration, _ action: @escaping @Sendable () -> Void) {
-    Self.timers.add(action, at: SystemClock().monotonicNanoseconds() + delay.wholeNanoseconds)
+    let due = SystemClock().monotonicNanoseconds() + delay.wholeNanoseconds
+    _ = TimerThread.shared.startTimer(atNanoseconds: due, action)
   }
 
   private func serve(_ mailbox: Mailbox) {
@@ -65,35 +65,6 @@ public final class SystemThreads: Threads {
       guard state.refused.isEmpty else { return state.refused.removeFirst() }
       state.idle.append(mailbox)
       return nil
-    }
-  }
-}
-
-/// Calls actions at times of the monotonic clock. A daemon has only a few at a time.
-private final class TimerThread: Sendable {
-  /// The pending timers. The earliest is the last element.
-  private let timers = Monitor<[(due: UInt64, action: @Sendable () -> Void)]>([])
-
-  init() {
-    let failure = startDetachedThread { self.run() }
-    precondition(failure == 0, "no thread for timers: error \(failure)")
-  }
-
-  func add(_ action: @escaping @Sendable () -> Void, at due: UInt64) {
-    let isEarliest = timers.withLock { timers in
-      let place = timers.firstIndex { $0.due <= due } ?? timers.count
-      timers.insert((due, action), at: place)
-      return place == timers.count - 1
-    }
-    if isEarliest { timers.signal() }
-  }
-
-  private func run() {
-    sfm_thread_name("timers")
-    while true {
-      let due = timers.wait { $0.last?.due }
-      let hasEarlier = timers.wait(untilNanoseconds: due) { $0.last?.due == due ? nil : true }
-      if hasEarlier == nil { timers.withLock { $0.removeLast() }.action() }
     }
   }
 }

@@ -20,7 +20,9 @@ public struct SystemClock: Clock {
 
   public func wallMilliseconds() -> UInt64 { read(CLOCK_REALTIME) / 1_000_000 }
 
-  public func sleep(for duration: Duration) async throws { try await Task.sleep(for: duration) }
+  public func sleep(for duration: Duration) async throws {
+    try await Sleep.until(nanoseconds: monotonicNanoseconds() + duration.wholeNanoseconds)
+  }
 
   public func block(for duration: Duration) {
     assertMayBlock("a sleep")

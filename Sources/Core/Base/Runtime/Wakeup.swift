@@ -15,7 +15,10 @@ public final class Wakeup: Sendable {
   /// Waits until a signal comes, the duration has passed, or the task is cancelled.
   public func wait(atMost duration: Duration, on clock: any Clock) async {
     let pause = state.withLock { state -> Task<Void, Never>? in
-      if !state.isSet { state.pause = Task { try? await clock.sleep(for: duration) } }
+      guard !state.isSet else { return state.pause }
+      state.pause = Task(executorPreference: ThreadExecutor.ofTask) {
+        try? await clock.sleep(for: duration)
+      }
       return state.pause
     }
     await withTaskCancellationHandler {

@@ -36,6 +36,7 @@ public struct Worker: Sendable {
   let backoff: Backoff
   let priority: TaskPriority?
   let severity: Logger.Level
+  let isLight: Bool
 
   /// Describes a background job that repeats a function, its step, with pauses of `interval`.
   ///
@@ -47,10 +48,12 @@ public struct Worker: Sendable {
   ///     is shorter. They double up to a maximum, which is `interval` clamped to 5 to 30 s.
   ///   - priority: the priority of the job's task, or nil to inherit it.
   ///   - severity: the level at which failures are logged.
+  ///   - isLight: whether the steps compute for only milliseconds between their waits. Such workers
+  ///     share one thread, so that an idle daemon wakes few.
   public init(
     _ name: String, every interval: Duration, after delay: Duration = .zero,
     wakeOn wakeup: Wakeup? = nil, backoff: Backoff? = nil, priority: TaskPriority? = nil,
-    severity: Logger.Level = .warning
+    severity: Logger.Level = .warning, isLight: Bool = false
   ) {
     self.name = name
     self.interval = interval
@@ -58,6 +61,7 @@ public struct Worker: Sendable {
     self.wakeup = wakeup
     self.priority = priority
     self.severity = severity
+    self.isLight = isLight
     let longest = min(max(interval, .seconds(5)), .seconds(30))
     self.backoff = backoff ?? Backoff(first: min(interval, .seconds(1)), longest: longest)
   }
@@ -72,12 +76,22 @@ public final class Workers: Sendable {
   /// The status of each running worker, by name. All groups of a daemon share this table.
   private let board: Locked<[String: Worker.Status]>
   private let tasks = Locked<[Task<Void, Never>]>([])
+  private let lightExecutor: (any TaskExecutor)?
 
-  public convenience init(clock: any Clock = Runtime.clock, logger: Logger) {
-    self.init(clock, logger, Locked([:]))
+  /// Creates the workers of a daemon.
+  ///
+  /// - Parameter lightExecutor: runs the light workers. With nil they run like the others.
+  public convenience init(
+    clock: any Clock = Runtime.clock, logger: Logger, lightExecutor: (any TaskExecutor)? = nil
+  ) {
+    self.init(clock, logger, Locked([:]), lightExecutor)
   }
 
-  private init(_ clock: any Clock, _ logger: Logger, _ board: Locked<[String: Worker.Status]>) {
+  private init(
+    _ clock: any Clock, _ logger: Logger, _ board: Locked<[String: Worker.Status]>,
+    _ lightExecutor: (any TaskExecutor)?
+  ) {
+    self.lightExecutor = lightExecutor
     self.clock = clock
     self.logger = logger
     self.board = board
@@ -85,7 +99,7 @@ public final class Workers: Sendable {
 
   /// Returns a new group of workers, which shares the clock, the log and ``statuses`` with this
   /// one, but needs its own ``stop()``.
-  public func group() -> Workers { Workers(clock, logger, board) }
+  public func group() -> Workers { Workers(clock, logger, board, lightExecutor) }
 
   /// The status of each running worker of the daemon, in all groups, sorted by name.
   public var statuses: [Worker.Status] {
@@ -96,7 +110,8 @@ public final class Workers: Sendable {
   /// `step` returns `.done` or ``stop()`` is called. The calls never overlap.
   public func start(_ worker: Worker, _ step: sending @escaping () async throws -> Worker.Next) {
     board.withLock { $0[worker.name] = Worker.Status(name: worker.name, isBusy: true) }
-    let task = Task(priority: worker.priority) {
+    let executor = worker.isLight ? lightExecutor : nil
+    let task = Task(executorPreference: executor, priority: worker.priority) { [self] in
       await run(worker, step)
       board.withLock { $0[worker.name] = nil }
     }
