@@ -27,6 +27,26 @@ import Testing
     #expect((queue.earliest ?? 601) > 600)
   }
 
+  @Test func aLightWorkerSleepsOnTheTimersOfItsLoop() async {
+    let group = EventLoopGroup(count: 1)
+    defer { withExtendedLifetime(group) {} }
+    // The end of a part of the group must not stop the loop.
+    let loop = group.first.nextLoop()
+    let workers = Workers(logger: CapturedLog().logger, lightExecutor: loop)
+    let steps = Locked<[Bool]>([])
+    workers.start(Worker("light", every: .hours(1), wakeOn: Wakeup(), isLight: true)) {
+      steps.withLock { $0.append(loop.inLoop) }
+      return steps.withLock { $0.count } < 3 ? .after(.milliseconds(1)) : .idle
+    }
+    await eventually {
+      guard steps.withLock({ $0 }) == [true, true, true] else { return false }
+      return await withCheckedContinuation { done in
+        loop.execute { done.resume(returning: loop.earliestTimer != nil) }
+      }
+    }
+    await workers.stop()
+  }
+
   @Test func aNewThreadDoesNotBelongToAStoppedLoop() async {
     // The C library gives the id of an ended thread to one of the next threads.
     var stopped: [EventLoop] = []

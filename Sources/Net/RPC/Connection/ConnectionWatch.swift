@@ -74,7 +74,10 @@ extension Connection {
   /// Closes the connection when the peer's key is revoked, and drains it when its certificate
   /// expires. The peer then connects again with its renewed one.
   private func watchCertificate(until end: UInt64) {
-    watch.certificateTimer = loop.schedule(afterMilliseconds: 2000) { [weak self] in
+    // All connections look at the same time, and so share one wake-up.
+    let period: UInt64 = 2_000_000_000
+    let next = (loop.nowNanoseconds() / period + 1) * period
+    watch.certificateTimer = loop.schedule(atNanoseconds: next) { [weak self] in
       guard let self, !isClosed else { return }
       if let refusal = refusalOfKey { return closeWithGoAway(refusal) }
       guard Runtime.clock.wallMilliseconds() >= end else { return watchCertificate(until: end) }

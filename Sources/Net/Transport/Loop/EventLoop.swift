@@ -25,7 +25,7 @@ package protocol LoopHost: Threads {
 /// are confined to a loop are marked `@unchecked Sendable`, and their methods check `inLoop`.
 ///
 /// A loop made with `init(simulation:)` has no thread. The simulation runs it in simulated time.
-public final class EventLoop: TaskExecutor, @unchecked Sendable {
+public final class EventLoop: TaskExecutor, TimedExecutor, @unchecked Sendable {
   private struct Remote {
     var jobs: [UnownedJob] = []
     var actions: [@Sendable () -> Void] = []
@@ -107,7 +107,7 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
       sfm_thread_name(name)
       threadID.store(pthread_self(), ordering: .relaxed)
       hasStarted.withLockSignalling { $0 = true }
-      runtime.run { run() }
+      ThreadExecutor.serve(self) { runtime.run { run() } }
       threadID.store(0, ordering: .relaxed)
     }
     precondition(failure == 0, "no thread for an event loop: \(failure)")
@@ -210,6 +210,14 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
   package func cancel(_ timer: TimerID?) {
     checkInLoop()
     if let timer { timers.cancel(timer) }
+  }
+
+  /// Starts the timer of a sleeping task. Call it only on the loop's thread.
+  package func startTimer(atNanoseconds due: UInt64, _ action: @escaping @Sendable () -> Void)
+    -> @Sendable () -> Void
+  {
+    let timer = schedule(atNanoseconds: due, action)
+    return { [self] in execute { self.cancel(timer) } }
   }
 
   private func wakeIfNeeded(_ change: (inout Remote) -> Void) {

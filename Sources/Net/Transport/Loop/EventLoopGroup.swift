@@ -6,6 +6,8 @@ import Glibc
 public final class EventLoopGroup: Sendable {
   public let loops: [EventLoop]
   private let next = Locked(0)
+  /// The group that stops the loops, or nil if this one does.
+  private let owner: EventLoopGroup?
 
   /// The default time for which the thread of a busy event loop polls for new events before it
   /// sleeps, in microseconds.
@@ -31,11 +33,15 @@ public final class EventLoopGroup: Sendable {
   }
 
   /// Creates a group from existing event loops, such as those of a simulation.
-  package init(loops: [EventLoop]) {
+  package init(loops: [EventLoop], owner: EventLoopGroup? = nil) {
     self.loops = loops
+    self.owner = owner
   }
 
-  deinit { for loop in loops { loop.stop() } }
+  deinit { for loop in loops where owner == nil { loop.stop() } }
+
+  /// A group with only the first loop. Connections and timers that share it wake no other thread.
+  public var first: EventLoopGroup { EventLoopGroup(loops: [loops[0]], owner: self) }
 
   public func nextLoop() -> EventLoop {
     next.withLock { index in
