@@ -12,6 +12,7 @@ import Raft
 public final class PeerLinks: PeerTransport {
   private struct State {
     var links: [NodeID: PeerLink] = [:]
+    var executor: (any TaskExecutor)?
     var isClosed = false
   }
 
@@ -51,6 +52,8 @@ public final class PeerLinks: PeerTransport {
     self.logger = logger
     self.lost = lost
   }
+
+  public var executor: (any TaskExecutor)? { state.withLock { $0.executor } }
 
   public func send(_ messages: [Message], to node: NodeID, _ voter: Voter?) {
     guard let voter = voter ?? known[node] else { return }
@@ -95,6 +98,7 @@ public final class PeerLinks: PeerTransport {
       let link = PeerLink(
         from: node, to: voter, channel: channel, log: log, logger: logger, lost: lost)
       state.links[voter.id] = link
+      state.executor = channel.executor
       return link
     }
   }
@@ -301,7 +305,7 @@ private final class PeerLink: Sendable {
     let call = try await channel.open(
       ConsensusMethods.exchange, CallOptions(timeout: Self.callTimeout))
     openCall.withLock { $0 = OpenCall(call: call, since: now) }
-    Task { [weak self] in
+    Task(executorPreference: channel.executor) { [weak self] in
       repeat {
         try? await Runtime.clock.sleep(for: Self.callDuration)
       } while self?.isStillOpen(since: now) ?? false
@@ -327,7 +331,7 @@ private final class PeerLink: Sendable {
   /// Ends a call after its answer. Dropping it earlier would cancel it, and the receiver would lose
   /// messages that it has not read.
   private func end(_ call: ClientCall<RaftMessages, Empty>) {
-    Task {
+    Task(executorPreference: channel.executor) {
       try? await call.finishSending()
       _ = try? await call.receiveOnly()
     }

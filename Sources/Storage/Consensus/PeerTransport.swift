@@ -12,4 +12,10 @@ public protocol PeerTransport: AnyObject, Sendable {
     _ path: String, base: LogBase, term: Term, to node: Voter,
     done: @escaping @Sendable (Index?) -> Void)
   func close()
+  /// The executor on which messages are sent, or nil if there is none yet.
+  var executor: (any TaskExecutor)? { get }
+}
+
+extension PeerTransport {
+  public var executor: (any TaskExecutor)? { nil }
 }

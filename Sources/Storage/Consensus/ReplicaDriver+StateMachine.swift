@@ -35,7 +35,7 @@ extension ReplicaDriver {
   }
 
   func commit() {
-    Task {
+    Task(executorPreference: machine.taskExecutor) { [self] in
       do {
         try await machine.commit()
         put(.completed(.commit))
@@ -62,6 +62,8 @@ extension ReplicaDriver {
   func writeSnapshot() {
     let path = outgoingSnapshotPath
     Task {
+      // An earlier snapshot with this path may still wait for its deletion.
+      await files.run {}
       do {
         put(.completed(.writeSnapshot(try await machine.writeSnapshot(to: path).position)))
       } catch {
@@ -76,18 +78,15 @@ extension ReplicaDriver {
       "sending snapshot", metadata: ["to": "\(voter.id)", "index": "\(base.position.index)"])
     let path = outgoingSnapshotPath
     transport?.sendSnapshot(path, base: base, term: term, to: voter) {
-      [weak self, steps, disk] installed in
-      steps.submit { [weak self] in
-        try? disk.remove(path)
-        self?.put(.completed(.sendSnapshot(installed: installed)))
+      [weak self] installed in
+      self?.remove(path) { [weak self] in self?.put(.completed(.sendSnapshot(installed: installed)))
       }
     }
   }
 
   func snapshotArrived(_ snapshot: ArrivedSnapshot, from: NodeID, term: Term) {
     guard arrived == nil else {
-      try? disk.remove(snapshot.path)
-      return snapshot.answer.resume(returning: nil)
+      return remove(snapshot.path) { snapshot.answer.resume(returning: nil) }
     }
     arrived = snapshot
     perform(replica.step(.snapshotArrived(from: from, term: term, base: snapshot.base), at: now))
@@ -120,7 +119,7 @@ extension ReplicaDriver {
   func endSnapshot(installed: Index?, deletesFile: Bool) {
     guard let arrived else { return }
     self.arrived = nil
-    if deletesFile { try? disk.remove(arrived.path) }
-    arrived.answer.resume(returning: installed)
+    guard deletesFile else { return arrived.answer.resume(returning: installed) }
+    remove(arrived.path) { arrived.answer.resume(returning: installed) }
   }
 }

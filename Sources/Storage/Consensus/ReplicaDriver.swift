@@ -6,8 +6,9 @@ import SegmentStore
 /// Runs one voter: performs the disk writes, the messages and the work on the state machine that
 /// its Raft logic (``Replica``) asks for.
 ///
-/// One serial queue owns the ``Replica`` and the ``WriteAheadLog``. The disk, the network and the
-/// state machine work outside that queue, and send their results to it.
+/// Only steps use the ``Replica`` and the ``WriteAheadLog``, and the inbox lets one run at a time.
+/// A step runs on the thread that brings its input, so it must not block. The disk, the network and
+/// the state machine work outside the steps, and send their results to the inbox.
 public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Sendable {
   typealias Answer = CheckedContinuation<Result<Machine.Outcome, ConsensusFailure>, Never>
   /// The continuation of a request that has no result. It gets nil on success.
@@ -41,8 +42,11 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   }
 
   public let node: NodeID
-  let steps = BlockingQueue()
-  let disk = Runtime.disk
+  /// Runs the steps for inputs that have arrived during another step.
+  private let steps = BlockingQueue()
+  /// Deletes the files of snapshots.
+  let files = BlockingQueue()
+  private let disk = Runtime.disk
   private let inbox = Locked(Inbox<Input>())
   let logger: Logger
   let machine: Machine
@@ -87,7 +91,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   ///
   /// `directory` is the folder for snapshots, and must exist. `onLeadership` is called when the
   /// term, the leader or this node's role changes. `onHalt` is called with the reason if the voter
-  /// halts and a restart may help. Both run on the driver's serial queue, and must not block.
+  /// halts and a restart may help. Both run in a step, and must not block.
   public init(
     replica: Replica, writeAheadLog: WriteAheadLog, machine: Machine, directory: String,
     clock: any Clock = Runtime.bootClock, logger: Logger,
@@ -173,7 +177,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       return true
     }
     guard isTaken else { return }
-    for message in messages { put(.event(.received(message))) }
+    let arrivals = inbox.withLock { inbox in messages.map { inbox.put(.event(.received($0))) } }
+    if arrivals.contains(.wakes) { step() }
   }
 
   func unreadCount(of peer: NodeID) -> Int { unread.withLock { $0[peer] ?? 0 } }
@@ -196,9 +201,17 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   /// waits forever.
   func put(_ input: Input, canWait: Bool = false) {
     switch inbox.withLock({ $0.put(input, canWait: canWait) }) {
-    case .refused: steps.submit { self.refuse(input) }
-    case .wakes: steps.submit { self.step() }
+    case .refused: refuse(input)
+    case .wakes: step()
     case .queued: break
+    }
+  }
+
+  /// Deletes the file of a snapshot, and then calls `done`.
+  func remove(_ path: String, done: @escaping @Sendable () -> Void = {}) {
+    files.submit { [disk] in
+      try? disk.remove(path)
+      done()
     }
   }
 
@@ -209,9 +222,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     case .read(let answer), .readStale(_, let answer), .change(_, let answer):
       answer.resume(returning: failure)
     case .snapshotArrived(let arrived, _, _):
-      try? disk.remove(arrived.path)
-      arrived.answer.resume(returning: nil)
-    case .completed(.writeSnapshot): try? disk.remove(outgoingSnapshotPath)
+      remove(arrived.path) { arrived.answer.resume(returning: nil) }
+    case .completed(.writeSnapshot): remove(outgoingSnapshotPath)
     case .status(let answer): answer.resume(returning: lastStatus.withLock { $0! })
     case .event, .purge, .logWritten, .completed, .snapshotInstalled, .failed, .timer, .stop:
       break
@@ -254,8 +266,11 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   private func wake(by time: Instant) {
     guard timers.allSatisfy({ $0 > time }) else { return }
     timers.insert(time)
-    let delay = time - min(time, clock.now)
-    steps.submit(after: delay) { [weak self] in self?.put(.timer(time)) }
+    // On the transport's thread, a heartbeat leaves without waking another one.
+    Task(executorPreference: transport?.executor ?? steps) { [weak self, clock] in
+      try? await clock.sleep(for: time - min(time, clock.now))
+      self?.put(.timer(time))
+    }
   }
 
   private func finish() {
@@ -271,12 +286,13 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   }
 
   private func closeLog() {
-    Task { [writeAheadLog, machine, ended, logger] in
+    Task { [writeAheadLog, machine, ended, logger, files] in
       do { try await machine.commit() } catch {
         // The entries are still in the log.
         logger.warning("state not committed", metadata: ["reason": "\(error)"])
       }
       await writeAheadLog.close()
+      await files.run {}
       let waiters = ended.withLock { ended in
         ended.isOver = true
         defer { ended.waiters = [] }
@@ -404,7 +420,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       case .checkpoint: checkpoint()
       case .writeSnapshot: writeSnapshot()
       case .sendSnapshot(let base, let voter, let term): sendSnapshot(base, to: voter, term)
-      case .deleteSnapshot: try? disk.remove(outgoingSnapshotPath)
+      case .deleteSnapshot: remove(outgoingSnapshotPath)
       case .installSnapshot(let base): install(base)
       case .discardSnapshot: endSnapshot(installed: nil, deletesFile: true)
       case .halt(let reason): halted(reason)

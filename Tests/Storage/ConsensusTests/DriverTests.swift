@@ -60,8 +60,10 @@ import Testing
   /// Records the messages that are sent.
   final class RecordingTransport: PeerTransport {
     let sent = Locked<[Message]>([])
+    let lastThread = Locked<pthread_t>(0)
     func send(_ messages: [Message], to node: NodeID, _ voter: Voter?) {
       sent.withLock { $0 += messages }
+      lastThread.withLock { $0 = pthread_self() }
     }
     func sendSnapshot(
       _ path: String, base: LogBase, term: Term, to node: Voter,
@@ -196,6 +198,23 @@ import Testing
         try await voter.driver.read(noOlderThan: 60_000)
       } == .tooStale)
     #expect(await voter.driver.status().leadership.leader == nil)
+    await voter.driver.stop()
+  }
+
+  @Test func aHeartbeatIsAnsweredOnTheThreadThatBringsIt() async throws {
+    let voter = try SingleVoter(voters: ["a", "b", "c"])
+    let transport = RecordingTransport()
+    voter.driver.start(transport)
+    var round: UInt64 = 0
+    // The first answer waits for the new term's write, and a timer's step may be running.
+    await eventually {
+      round += 1
+      let heartbeat = Message.Heartbeat(
+        commit: 0, matched: 0, round: round, answered: 0, retained: 0)
+      transport.lastThread.withLock { $0 = 0 }
+      voter.driver.receive([Message(from: "b", to: "a", term: 1, body: .heartbeat(heartbeat))])
+      return transport.lastThread.withLock { $0 } == pthread_self()
+    }
     await voter.driver.stop()
   }
 
