@@ -13,6 +13,18 @@ void   sfmedir__v1__put_object_header__init
   static const Sfmedir__V1__PutObjectHeader init_value = SFMEDIR__V1__PUT_OBJECT_HEADER__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__grouped_object__init
+                     (Sfmedir__V1__GroupedObject         *message)
+{
+  static const Sfmedir__V1__GroupedObject init_value = SFMEDIR__V1__GROUPED_OBJECT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__grouped_reply__init
+                     (Sfmedir__V1__GroupedReply         *message)
+{
+  static const Sfmedir__V1__GroupedReply init_value = SFMEDIR__V1__GROUPED_REPLY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__put_object_reply__init
                      (Sfmedir__V1__PutObjectReply         *message)
 {
@@ -223,7 +235,7 @@ void   sfmedir__v1__list_files_reply__init
   static const Sfmedir__V1__ListFilesReply init_value = SFMEDIR__V1__LIST_FILES_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_descriptors[4] =
 {
   {
     "record",
@@ -261,17 +273,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "group",
+    70,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PutObjectHeader, n_group),
+    offsetof(Sfmedir__V1__PutObjectHeader, group),
+    &sfmedir__v1__grouped_object__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__put_object_header__field_indices_by_name[] = {
   1,   /* field[1] = commit */
+  3,   /* field[3] = group */
   0,   /* field[0] = record */
   2,   /* field[2] = replaces */
 };
-static const ProtobufCIntRange sfmedir__v1__put_object_header__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__put_object_header__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 4, 2 },
-  { 0, 3 }
+  { 70, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor =
 {
@@ -281,14 +307,116 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor =
   "Sfmedir__V1__PutObjectHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutObjectHeader),
-  3,
+  4,
   sfmedir__v1__put_object_header__field_descriptors,
   sfmedir__v1__put_object_header__field_indices_by_name,
-  2,  sfmedir__v1__put_object_header__number_ranges,
+  3,  sfmedir__v1__put_object_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__put_object_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__put_object_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__grouped_object__field_descriptors[2] =
+{
+  {
+    "record",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GroupedObject, record),
+    &sfmedir__v1__object_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "commit",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GroupedObject, commit),
+    &sfmedir__v1__row_commit__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__grouped_object__field_indices_by_name[] = {
+  1,   /* field[1] = commit */
+  0,   /* field[0] = record */
+};
+static const ProtobufCIntRange sfmedir__v1__grouped_object__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__grouped_object__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.GroupedObject",
+  "GroupedObject",
+  "Sfmedir__V1__GroupedObject",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__GroupedObject),
+  2,
+  sfmedir__v1__grouped_object__field_descriptors,
+  sfmedir__v1__grouped_object__field_indices_by_name,
+  1,  sfmedir__v1__grouped_object__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__grouped_object__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__grouped_reply__field_descriptors[2] =
+{
+  {
+    "commit",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GroupedReply, commit),
+    &sfmedir__v1__commit_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "shadow_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GroupedReply, shadow_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__grouped_reply__field_indices_by_name[] = {
+  0,   /* field[0] = commit */
+  1,   /* field[1] = shadow_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__grouped_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__grouped_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.GroupedReply",
+  "GroupedReply",
+  "Sfmedir__V1__GroupedReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__GroupedReply),
+  2,
+  sfmedir__v1__grouped_reply__field_descriptors,
+  sfmedir__v1__grouped_reply__field_indices_by_name,
+  1,  sfmedir__v1__grouped_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__grouped_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__put_object_reply__field_descriptors[4] =
 {
   {
     "commit",
@@ -326,16 +454,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_object_reply__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "group",
+    70,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PutObjectReply, n_group),
+    offsetof(Sfmedir__V1__PutObjectReply, group),
+    &sfmedir__v1__grouped_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__put_object_reply__field_indices_by_name[] = {
   0,   /* field[0] = commit */
+  3,   /* field[3] = group */
   2,   /* field[2] = shadow_bytes */
   1,   /* field[1] = shadows */
 };
-static const ProtobufCIntRange sfmedir__v1__put_object_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__put_object_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 70, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_object_reply__descriptor =
 {
@@ -345,10 +487,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_object_reply__descriptor =
   "Sfmedir__V1__PutObjectReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutObjectReply),
-  3,
+  4,
   sfmedir__v1__put_object_reply__field_descriptors,
   sfmedir__v1__put_object_reply__field_indices_by_name,
-  1,  sfmedir__v1__put_object_reply__number_ranges,
+  2,  sfmedir__v1__put_object_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__put_object_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

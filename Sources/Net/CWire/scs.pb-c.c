@@ -13,6 +13,12 @@ void   sfmedir__v1__put_shadow_header__init
   static const Sfmedir__V1__PutShadowHeader init_value = SFMEDIR__V1__PUT_SHADOW_HEADER__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__grouped_shadow__init
+                     (Sfmedir__V1__GroupedShadow         *message)
+{
+  static const Sfmedir__V1__GroupedShadow init_value = SFMEDIR__V1__GROUPED_SHADOW__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__put_shadow_reply__init
                      (Sfmedir__V1__PutShadowReply         *message)
 {
@@ -97,7 +103,7 @@ void   sfmedir__v1__start_scrub_request__init
   static const Sfmedir__V1__StartScrubRequest init_value = SFMEDIR__V1__START_SCRUB_REQUEST__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[4] =
 {
   {
     "name",
@@ -135,16 +141,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "group",
+    70,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PutShadowHeader, n_group),
+    offsetof(Sfmedir__V1__PutShadowHeader, group),
+    &sfmedir__v1__grouped_shadow__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__put_shadow_header__field_indices_by_name[] = {
   1,   /* field[1] = body_bytes */
+  3,   /* field[3] = group */
   2,   /* field[2] = mark */
   0,   /* field[0] = name */
 };
-static const ProtobufCIntRange sfmedir__v1__put_shadow_header__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__put_shadow_header__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 70, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor =
 {
@@ -154,11 +174,62 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor =
   "Sfmedir__V1__PutShadowHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutShadowHeader),
-  3,
+  4,
   sfmedir__v1__put_shadow_header__field_descriptors,
   sfmedir__v1__put_shadow_header__field_indices_by_name,
-  1,  sfmedir__v1__put_shadow_header__number_ranges,
+  2,  sfmedir__v1__put_shadow_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__put_shadow_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__grouped_shadow__field_descriptors[2] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GroupedShadow, name),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "body_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GroupedShadow, body_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__grouped_shadow__field_indices_by_name[] = {
+  1,   /* field[1] = body_bytes */
+  0,   /* field[0] = name */
+};
+static const ProtobufCIntRange sfmedir__v1__grouped_shadow__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__grouped_shadow__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.GroupedShadow",
+  "GroupedShadow",
+  "Sfmedir__V1__GroupedShadow",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__GroupedShadow),
+  2,
+  sfmedir__v1__grouped_shadow__field_descriptors,
+  sfmedir__v1__grouped_shadow__field_indices_by_name,
+  1,  sfmedir__v1__grouped_shadow__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__grouped_shadow__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_reply__field_descriptors[1] =
@@ -852,7 +923,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_blocks_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_blocks_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[23] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[24] =
 {
   {
     "node",
@@ -1130,6 +1201,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "takes_groups",
+    70,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, takes_groups),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] = {
   11,   /* field[11] = bad_shadows */
@@ -1153,13 +1236,15 @@ static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] =
   9,   /* field[9] = scrubbed_bytes */
   1,   /* field[1] = shadows */
   2,   /* field[2] = stored_bytes */
+  23,   /* field[23] = takes_groups */
   21,   /* field[21] = undo_days */
   15,   /* field[15] = version */
 };
-static const ProtobufCIntRange sfmedir__v1__slave_status_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__slave_status_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 23 }
+  { 70, 23 },
+  { 0, 24 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
 {
@@ -1169,10 +1254,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
   "Sfmedir__V1__SlaveStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveStatusReply),
-  23,
+  24,
   sfmedir__v1__slave_status_reply__field_descriptors,
   sfmedir__v1__slave_status_reply__field_indices_by_name,
-  1,  sfmedir__v1__slave_status_reply__number_ranges,
+  2,  sfmedir__v1__slave_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__slave_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

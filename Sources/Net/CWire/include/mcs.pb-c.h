@@ -17,6 +17,8 @@ PROTOBUF_C__BEGIN_DECLS
 #include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__PutObjectHeader Sfmedir__V1__PutObjectHeader;
+typedef struct Sfmedir__V1__GroupedObject Sfmedir__V1__GroupedObject;
+typedef struct Sfmedir__V1__GroupedReply Sfmedir__V1__GroupedReply;
 typedef struct Sfmedir__V1__PutObjectReply Sfmedir__V1__PutObjectReply;
 typedef struct Sfmedir__V1__HasFilesRequest Sfmedir__V1__HasFilesRequest;
 typedef struct Sfmedir__V1__HasFilesReply Sfmedir__V1__HasFilesReply;
@@ -77,10 +79,51 @@ struct  Sfmedir__V1__PutObjectHeader
    */
   size_t n_replaces;
   Sfmedir__V1__RowVersion **replaces;
+  /*
+   * Up to 32 small new objects instead of the other fields, from level 2 on. Their bytes follow
+   * each other in the bulk, with at most 4 MiB in all.
+   */
+  size_t n_group;
+  Sfmedir__V1__GroupedObject **group;
 };
 #define SFMEDIR__V1__PUT_OBJECT_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_object_header__descriptor) \
-    , NULL, NULL, 0,NULL }
+    , NULL, NULL, 0,NULL, 0,NULL }
+
+
+/*
+ * An object of at most 512 KiB that shares its call with others. Its commit removes and restores no
+ * file, and this message has at most 24 KiB.
+ */
+struct  Sfmedir__V1__GroupedObject
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ObjectRecord *record;
+  Sfmedir__V1__RowCommit *commit;
+};
+#define SFMEDIR__V1__GROUPED_OBJECT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__grouped_object__descriptor) \
+    , NULL, NULL }
+
+
+/*
+ * The outcome for one object of a group.
+ */
+struct  Sfmedir__V1__GroupedReply
+{
+  ProtobufCMessage base;
+  /*
+   * Absent if this call has not stored the object. Sending it alone stores it, or gives the reason.
+   */
+  Sfmedir__V1__CommitReply *commit;
+  /*
+   * The total size of the shadows on all slaves.
+   */
+  uint64_t shadow_bytes;
+};
+#define SFMEDIR__V1__GROUPED_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__grouped_reply__descriptor) \
+    , NULL, 0 }
 
 
 /*
@@ -98,10 +141,15 @@ struct  Sfmedir__V1__PutObjectReply
    * The total size of the shadows on all slaves.
    */
   uint64_t shadow_bytes;
+  /*
+   * For a group, instead: one outcome for each object, in order.
+   */
+  size_t n_group;
+  Sfmedir__V1__GroupedReply **group;
 };
 #define SFMEDIR__V1__PUT_OBJECT_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_object_reply__descriptor) \
-    , NULL, 0, 0 }
+    , NULL, 0, 0, 0,NULL }
 
 
 /*
@@ -1060,6 +1108,12 @@ struct  Sfmedir__V1__ListFilesReply
 /* Sfmedir__V1__PutObjectHeader methods */
 void   sfmedir__v1__put_object_header__init
                      (Sfmedir__V1__PutObjectHeader         *message);
+/* Sfmedir__V1__GroupedObject methods */
+void   sfmedir__v1__grouped_object__init
+                     (Sfmedir__V1__GroupedObject         *message);
+/* Sfmedir__V1__GroupedReply methods */
+void   sfmedir__v1__grouped_reply__init
+                     (Sfmedir__V1__GroupedReply         *message);
 /* Sfmedir__V1__PutObjectReply methods */
 void   sfmedir__v1__put_object_reply__init
                      (Sfmedir__V1__PutObjectReply         *message);
@@ -1168,6 +1222,8 @@ void   sfmedir__v1__list_files_reply__init
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__grouped_object__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__grouped_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_object_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__has_files_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__has_files_reply__descriptor;

@@ -13,6 +13,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "journal.pb-c.h"
 
 typedef struct Sfmedir__V1__PutShadowHeader Sfmedir__V1__PutShadowHeader;
+typedef struct Sfmedir__V1__GroupedShadow Sfmedir__V1__GroupedShadow;
 typedef struct Sfmedir__V1__PutShadowReply Sfmedir__V1__PutShadowReply;
 typedef struct Sfmedir__V1__GetShadowRequest Sfmedir__V1__GetShadowRequest;
 typedef struct Sfmedir__V1__GetShadowHeader Sfmedir__V1__GetShadowHeader;
@@ -52,10 +53,30 @@ struct  Sfmedir__V1__PutShadowHeader
    * The progress of the masters' state that has recorded this name.
    */
   Sfmedir__V1__MasterMark *mark;
+  /*
+   * Up to 32 shadows instead of `name` and `body_bytes`, each below 4 MiB. Their bytes follow each
+   * other in the bulk, with at most 16 MiB in all. The call succeeds only if all are stored.
+   */
+  size_t n_group;
+  Sfmedir__V1__GroupedShadow **group;
 };
 #define SFMEDIR__V1__PUT_SHADOW_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_shadow_header__descriptor) \
-    , {0,NULL}, 0, NULL }
+    , {0,NULL}, 0, NULL, 0,NULL }
+
+
+/*
+ * The announcement of a shadow that shares its call with others.
+ */
+struct  Sfmedir__V1__GroupedShadow
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData name;
+  uint64_t body_bytes;
+};
+#define SFMEDIR__V1__GROUPED_SHADOW__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__grouped_shadow__descriptor) \
+    , {0,NULL}, 0 }
 
 
 /*
@@ -418,10 +439,14 @@ struct  Sfmedir__V1__SlaveStatusReply
    * A number that changes whenever the slave's list of blocks does.
    */
   uint64_t journal_stamp;
+  /*
+   * Whether the slave understands `group` in PutShadow.
+   */
+  protobuf_c_boolean takes_groups;
 };
 #define SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, NULL, 0, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, NULL, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -444,6 +469,9 @@ struct  Sfmedir__V1__StartScrubRequest
 /* Sfmedir__V1__PutShadowHeader methods */
 void   sfmedir__v1__put_shadow_header__init
                      (Sfmedir__V1__PutShadowHeader         *message);
+/* Sfmedir__V1__GroupedShadow methods */
+void   sfmedir__v1__grouped_shadow__init
+                     (Sfmedir__V1__GroupedShadow         *message);
 /* Sfmedir__V1__PutShadowReply methods */
 void   sfmedir__v1__put_shadow_reply__init
                      (Sfmedir__V1__PutShadowReply         *message);
@@ -489,6 +517,7 @@ void   sfmedir__v1__start_scrub_request__init
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__grouped_shadow__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_header__descriptor;

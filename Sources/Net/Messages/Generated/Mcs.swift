@@ -6,14 +6,17 @@ public struct PutObjectHeader: WireMessage, Equatable {
   public var record: ObjectRecord?
   public var commit: RowCommit?
   public var replaces: [RowVersion] = []
+  public var group: [GroupedObject] = []
 
   public init() {}
   public init(
-    record: ObjectRecord? = nil, commit: RowCommit? = nil, replaces: [RowVersion] = []
+    record: ObjectRecord? = nil, commit: RowCommit? = nil, replaces: [RowVersion] = [],
+    group: [GroupedObject] = []
   ) {
     self.record = record
     self.commit = commit
     self.replaces = replaces
+    self.group = group
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutObjectHeader>) { sfmedir__v1__put_object_header__init(c) }
@@ -21,6 +24,45 @@ public struct PutObjectHeader: WireMessage, Equatable {
     try a.copy(&record, &c.record)
     try a.copy(&commit, &c.commit)
     try a.copy(&replaces, &c.replaces, &c.n_replaces)
+    try a.copy(&group, &c.group, &c.n_group)
+  }
+}
+
+public struct GroupedObject: WireMessage, Equatable {
+  public var record: ObjectRecord?
+  public var commit: RowCommit?
+
+  public init() {}
+  public init(
+    record: ObjectRecord? = nil, commit: RowCommit? = nil
+  ) {
+    self.record = record
+    self.commit = commit
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GroupedObject>) { sfmedir__v1__grouped_object__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GroupedObject, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&record, &c.record)
+    try a.copy(&commit, &c.commit)
+  }
+}
+
+public struct GroupedReply: WireMessage, Equatable {
+  public var commit: CommitReply?
+  public var shadowBytes: UInt64 = 0
+
+  public init() {}
+  public init(
+    commit: CommitReply? = nil, shadowBytes: UInt64 = 0
+  ) {
+    self.commit = commit
+    self.shadowBytes = shadowBytes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GroupedReply>) { sfmedir__v1__grouped_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GroupedReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&commit, &c.commit)
+    try a.copy(&shadowBytes, &c.shadow_bytes)
   }
 }
 
@@ -28,14 +70,17 @@ public struct PutObjectReply: WireMessage, Equatable {
   public var commit: CommitReply?
   public var shadows: UInt32 = 0
   public var shadowBytes: UInt64 = 0
+  public var group: [GroupedReply] = []
 
   public init() {}
   public init(
-    commit: CommitReply? = nil, shadows: UInt32 = 0, shadowBytes: UInt64 = 0
+    commit: CommitReply? = nil, shadows: UInt32 = 0, shadowBytes: UInt64 = 0,
+    group: [GroupedReply] = []
   ) {
     self.commit = commit
     self.shadows = shadows
     self.shadowBytes = shadowBytes
+    self.group = group
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutObjectReply>) { sfmedir__v1__put_object_reply__init(c) }
@@ -43,6 +88,7 @@ public struct PutObjectReply: WireMessage, Equatable {
     try a.copy(&commit, &c.commit)
     try a.copy(&shadows, &c.shadows)
     try a.copy(&shadowBytes, &c.shadow_bytes)
+    try a.copy(&group, &c.group, &c.n_group)
   }
 }
 

@@ -6,14 +6,16 @@ public struct PutShadowHeader: WireMessage, Equatable {
   public var name: [UInt8] = []
   public var bodyBytes: UInt64 = 0
   public var mark: MasterMark?
+  public var group: [GroupedShadow] = []
 
   public init() {}
   public init(
-    name: [UInt8] = [], bodyBytes: UInt64 = 0, mark: MasterMark? = nil
+    name: [UInt8] = [], bodyBytes: UInt64 = 0, mark: MasterMark? = nil, group: [GroupedShadow] = []
   ) {
     self.name = name
     self.bodyBytes = bodyBytes
     self.mark = mark
+    self.group = group
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutShadowHeader>) { sfmedir__v1__put_shadow_header__init(c) }
@@ -21,6 +23,26 @@ public struct PutShadowHeader: WireMessage, Equatable {
     try a.copy(&name, &c.name)
     try a.copy(&bodyBytes, &c.body_bytes)
     try a.copy(&mark, &c.mark)
+    try a.copy(&group, &c.group, &c.n_group)
+  }
+}
+
+public struct GroupedShadow: WireMessage, Equatable {
+  public var name: [UInt8] = []
+  public var bodyBytes: UInt64 = 0
+
+  public init() {}
+  public init(
+    name: [UInt8] = [], bodyBytes: UInt64 = 0
+  ) {
+    self.name = name
+    self.bodyBytes = bodyBytes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GroupedShadow>) { sfmedir__v1__grouped_shadow__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GroupedShadow, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&bodyBytes, &c.body_bytes)
   }
 }
 
@@ -296,6 +318,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
   public var oldestDeletionSeconds: UInt64 = 0
   public var undoDays: UInt32 = 0
   public var journalStamp: UInt64 = 0
+  public var takesGroups: Bool = false
 
   public init() {}
   public init(
@@ -305,7 +328,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     badShadows: UInt64 = 0, reserveBytes: UInt64 = 0, instance: UInt64 = 0, mark: MasterMark? = nil,
     version: String = "", deletedShadows: UInt64 = 0, markIsVoid: Bool = false,
     bucket: SlaveBucket? = nil, runningSeconds: UInt64 = 0, oldestDeletionSeconds: UInt64 = 0,
-    undoDays: UInt32 = 0, journalStamp: UInt64 = 0
+    undoDays: UInt32 = 0, journalStamp: UInt64 = 0, takesGroups: Bool = false
   ) {
     self.node = node
     self.shadows = shadows
@@ -330,6 +353,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     self.oldestDeletionSeconds = oldestDeletionSeconds
     self.undoDays = undoDays
     self.journalStamp = journalStamp
+    self.takesGroups = takesGroups
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveStatusReply>) { sfmedir__v1__slave_status_reply__init(c) }
@@ -357,6 +381,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     try a.copy(&oldestDeletionSeconds, &c.oldest_deletion_seconds)
     try a.copy(&undoDays, &c.undo_days)
     try a.copy(&journalStamp, &c.journal_stamp)
+    try a.copy(&takesGroups, &c.takes_groups)
   }
 }
 
