@@ -43,7 +43,9 @@ public final class AuditLog: AuditTrail {
     export = settings.syslogSocket.map { SyslogExport(journal, to: $0, logger: logger) }
     // Events before the start need their deadline too.
     let backoff = Backoff(first: .seconds(1), longest: .seconds(1))
-    workers.start(Worker("audit journal", every: .seconds(1), backoff: backoff, severity: .error)) {
+    workers.start(
+      Worker("audit journal", every: .seconds(1), backoff: backoff, severity: .error, isLight: true)
+    ) {
       journal.maintain()
       if let problem = journal.status.problem { throw RPCError(.auditUnavailable, problem) }
       return .idle
@@ -60,11 +62,13 @@ public final class AuditLog: AuditTrail {
     await journal.append(AuditEntry(settings.isEnabled ? .started : .disabled), .flushed)
     // The worker reports a failure, and retries.
     try? await alarms.save()
-    workers.start(Worker("alarms", every: .seconds(1), severity: .error)) {
+    workers.start(Worker("alarms", every: .seconds(1), severity: .error, isLight: true)) {
       try await self.alarms.save()
       return .idle
     }
-    workers.start(Worker("audit of refusals", every: .seconds(10), after: .seconds(10))) {
+    workers.start(
+      Worker("audit of refusals", every: .seconds(10), after: .seconds(10), isLight: true)
+    ) {
       await self.summarizeRefusals()
       return .idle
     }

@@ -28,7 +28,8 @@ struct AuditUpkeep: Sendable {
   }
 
   func start() {
-    let worker = Worker("audit to the slaves", every: AuditSender.interval, priority: .utility)
+    let worker = Worker(
+      "audit to the slaves", every: AuditSender.interval, priority: .utility, isLight: true)
     workers.start(worker) { [sender] in try await sender.step() }
   }
 

@@ -9,6 +9,8 @@ import RPC
 public struct DaemonContext: Sendable {
   public let logger: Logger
   public let group: EventLoopGroup
+  /// The event loop of the light workers, and of the calls to the key control entity.
+  let lightGroup = EventLoopGroup(count: 1)
   /// The daemon's background jobs. They also provide the daemon's clock.
   public let workers: Workers
   let stop = StopRequest()
@@ -17,7 +19,7 @@ public struct DaemonContext: Sendable {
   public init(logger: Logger, group: EventLoopGroup, clock: any Clock = Runtime.clock) {
     self.logger = logger
     self.group = group
-    workers = Workers(clock: clock, logger: logger)
+    workers = Workers(clock: clock, logger: logger, lightExecutor: lightGroup.loops[0])
   }
 
   /// Shuts the daemon down because of an error. The first error determines the exit status.

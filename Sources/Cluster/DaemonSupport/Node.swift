@@ -135,19 +135,25 @@ public final class Node: Sendable {
 
   /// Returns a factory of RPC channels to other nodes. The channels authenticate with this node's
   /// certificate.
-  public func dialer(limits: ConnectionLimits = ConnectionLimits()) -> Dialer {
-    Dialer(tls: tls, group: group, logger: logger, limits: limits)
+  ///
+  /// - Parameter loops: the event loops of the channels; by default all of ``group``.
+  public func dialer(limits: ConnectionLimits = ConnectionLimits(), on loops: EventLoopGroup? = nil)
+    -> Dialer
+  {
+    Dialer(tls: tls, group: loops ?? group, logger: logger, limits: limits)
   }
 
   /// A factory of RPC channels that notice soon when their server has gone or is back. They send a
   /// keepalive after 10 seconds, and wait at most 2 seconds between attempts to reconnect.
-  public var followingDialer: Dialer {
+  public var followingDialer: Dialer { dialer(limits: Self.followingLimits) }
+
+  private static var followingLimits: ConnectionLimits {
     var limits = ConnectionLimits()
     // A revocation must arrive soon after the key control entity is back.
     limits.maximumReconnectMilliseconds = 2000
     limits.keepaliveMilliseconds = 10_000
     limits.keepaliveTimeoutMilliseconds = 10_000
-    return dialer(limits: limits)
+    return limits
   }
 
   /// Returns the node's channel to the key control entity. It is closed with the node.
@@ -157,7 +163,7 @@ public final class Node: Sendable {
   public func keyControlChannel() -> Channel {
     sharedChannel.withLock { shared in
       if let shared { return shared }
-      let channel = followingDialer.keyControlChannel(
+      let channel = dialer(limits: Self.followingLimits, on: context.lightGroup).keyControlChannel(
         cluster: settings.cluster, configured: Self.keyControl(of: settings)
       ) { [bulletin] in bulletin.withLock { $0 } }
       onClose { channel.close() }
@@ -220,7 +226,7 @@ public final class Node: Sendable {
     let anyMaster = ServiceClient.anyMaster(
       configured, tls: tls, cluster: settings.cluster, group: group, logger: logger)
     for client in [leader, anyMaster] { client.add(known.learned()) }
-    workers.start(Worker("list of masters", every: Self.mastersRefreshInterval)) {
+    workers.start(Worker("list of masters", every: Self.mastersRefreshInterval, isLight: true)) {
       [selfCheck, bulletin] in
       if named.isEmpty {
         for client in [leader, anyMaster] { client.add(bulletin.withLock { $0.daemons(.master) }) }

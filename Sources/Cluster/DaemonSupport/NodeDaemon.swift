@@ -245,7 +245,8 @@ public final class RunningNode: RunningDaemon {
       configuration: configuration,
       tls: try node.certificates.serverContext(allowsAnonymousClients: allowsAnonymousClients),
       router: router,
-      group: node.group, logger: node.logger)
+      // A witness then answers each heartbeat on the thread that has received it.
+      group: node.identity.role == .witness ? node.group.first : node.group, logger: node.logger)
     let metrics = try await listenForMetrics(node, service, server)
     // Expiry is held until the audit starts, so the stored bulletin must be known by then.
     let watch = await blocking { TrustWatch(node, service) }

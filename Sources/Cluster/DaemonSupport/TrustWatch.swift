@@ -59,14 +59,14 @@ actor TrustWatch {
   nonisolated func start(at address: Address) {
     // A revocation must arrive soon after the key control entity is back.
     let backoff = Backoff(first: .seconds(1), longest: .seconds(1))
-    node.workers.start(Worker("bulletins", every: .seconds(1), backoff: backoff)) {
+    node.workers.start(Worker("bulletins", every: .seconds(1), backoff: backoff, isLight: true)) {
       try await self.exchange(at: address)
     }
     let retries = Backoff(first: .milliseconds(500), longest: .seconds(5))
     node.workers.start(
       Worker(
         "purge", every: .seconds(5), after: .milliseconds(500), wakeOn: purgeRequests,
-        backoff: retries)
+        backoff: retries, isLight: true)
     ) {
       try await self.purges.purgeIfDue()
       return .idle

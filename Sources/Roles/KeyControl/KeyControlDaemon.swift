@@ -52,7 +52,7 @@ public enum KeyControlDaemon {
       // A former primary must not serve a single change.
       try? await peers.compare()
       let steadily = Backoff(first: .seconds(1), longest: .seconds(1))
-      node.workers.start(Worker("standby", every: .seconds(1), backoff: steadily)) {
+      node.workers.start(Worker("standby", every: .seconds(1), backoff: steadily, isLight: true)) {
         try await peers.compare()
         return .idle
       }
@@ -61,7 +61,7 @@ public enum KeyControlDaemon {
         return .idle
       }
       // It fails while keys are missing, so that `status` names them.
-      node.workers.start(Worker("key store", every: .seconds(5), severity: .error)) {
+      node.workers.start(Worker("key store", every: .seconds(5), severity: .error, isLight: true)) {
         try service.endFarewells()
         try await store.catchUp()
         try service.checkNoKeyIsLost()

@@ -47,7 +47,7 @@ public final class DamageAlarm: ServerInterceptor {
   }
 
   public func start(on workers: Workers) {
-    workers.start(Worker("damage", every: .seconds(2))) {
+    workers.start(Worker("damage", every: .seconds(2), isLight: true)) {
       try await self.raise()
       return .idle
     }
