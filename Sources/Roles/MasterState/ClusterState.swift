@@ -31,6 +31,9 @@ package actor ClusterState: ReplicatedStateMachine {
   /// A signal that wakes the clients' calls that wait at this master for changes of objects. It
   /// fires when objects have changed, and when grants of collections may have changed.
   package nonisolated let news = Broadcast()
+  /// A copy of the state's newest unsent block, which each commit asks for.
+  /// Invariant: each change of the outbox sets it before the state's thread does anything else.
+  private nonisolated let unsent = Locked<UInt64?>(nil)
   private var index = SearchIndex()
   /// Counts the installed snapshots. A new value ends the filling of the old search index.
   private var indexGeneration = 0
@@ -60,7 +63,19 @@ package actor ClusterState: ReplicatedStateMachine {
     self.audit = audit
     open = { try StateMachine(path: $0, keptChanges: keptChanges, highestLevel: highestLevel) }
     self.indexedAtOnce = indexedAtOnce
-    machine = try open(path)
+    let machine = try open(path)
+    let last = try machine.blockTable.lastUnsent()
+    self.machine = machine
+    unsent.withLock { $0 = last }
+  }
+
+  /// The sequence number of the newest journal block that this master has not sent, or nil if it
+  /// has sent all.
+  package nonisolated var lastUnsentBlock: UInt64? { unsent.withLock { $0 } }
+
+  private func noteOutbox() throws {
+    let last = try machine.blockTable.lastUnsent()
+    unsent.withLock { $0 = last }
   }
 
   // MARK: Search index
@@ -163,6 +178,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   private func applyPart(_ entries: [Entry], first: Index) throws -> [[LogOutcome]?] {
     let results = try machine.apply(entries, first: first)
+    try noteOutbox()
     if audit != nil { erasures += results.joined().compactMap(\.erased) }
     let changed = Set(results.joined().flatMap(\.changed))
     for id in changed.sorted() {
@@ -202,7 +218,10 @@ package actor ClusterState: ReplicatedStateMachine {
   /// as the slaves do: by its name, followed by its checksum.
   package func markSent(_ keys: [[UInt8]]) throws {
     // If the transaction is lost, the blocks are sent again.
-    try machine.database.reading { try machine.blockTable.markSent(keys) }
+    try machine.database.reading {
+      try machine.blockTable.markSent(keys)
+      try noteOutbox()
+    }
   }
 
   // MARK: Changes for readers
@@ -371,6 +390,7 @@ package actor ClusterState: ReplicatedStateMachine {
     // SQLite would apply it to the new file.
     try machine.checkpoint()
     machine = try open(file)
+    try noteOutbox()
     let disk = Runtime.disk
     let directory = path.parentFolder
     for suffix in ["-wal", "-shm"] { try? Runtime.disk.remove(path + suffix) }

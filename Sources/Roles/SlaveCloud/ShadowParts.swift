@@ -55,17 +55,20 @@ final class ShadowParts: Sendable {
     return nil
   }
 
-  /// Stores a part durably. Returns false if it was there already.
+  /// Whether a part is stored already.
   ///
   /// A name is used once: the same bytes are a repeated call, and other bytes are an error.
+  private func has(_ bytes: [UInt8], under key: [UInt8]) async throws -> Bool {
+    guard store.contains(key: key) else { return false }
+    guard try await store.read(key: key) == bytes else { throw Self.nameTaken }
+    return true
+  }
+
+  /// Stores a part after the first one durably. Returns false if it was there already.
   func write(_ bytes: [UInt8], as part: Int, of name: [UInt8]) async throws -> Bool {
     let key = Self.key(name, part)
-    if store.contains(key: key) {
-      guard try await store.read(key: key) == bytes else { throw Self.nameTaken }
-      return false
-    }
+    if try await has(bytes, under: key) { return false }
     _ = try await store.append(key: key, payload: bytes)
-    guard part > 0 else { return true }
     further.withLock { _ = $0.insert(key) }
     guard store.contains(key: name) else {
       try await delete(name)
@@ -74,13 +77,22 @@ final class ShadowParts: Sendable {
     return true
   }
 
-  /// Stores the first part. Returns false if it was there.
-  func begin(_ name: [UInt8], with bytes: [UInt8]) async throws -> Bool {
-    guard beginning.withLock({ $0.insert(name).inserted }) else {
+  /// Stores the first parts of shadows with different names. Returns false if all were there.
+  @discardableResult
+  func begin(_ parts: [(key: [UInt8], payload: [UInt8])]) async throws -> Bool {
+    let names = parts.map(\.key)
+    let areFree = beginning.withLock { beginning in
+      guard beginning.isDisjoint(with: names) else { return false }
+      beginning.formUnion(names)
+      return true
+    }
+    guard areFree else {
       throw RPCError(.aborted, "another call is storing a shadow with this name")
     }
-    defer { beginning.withLock { _ = $0.remove(name) } }
-    return try await write(bytes, as: 0, of: name)
+    defer { beginning.withLock { $0.subtract(names) } }
+    var new: [(key: [UInt8], payload: [UInt8])] = []
+    for part in parts where try await !has(part.payload, under: part.key) { new.append(part) }
+    return try await !store.append(new).isEmpty
   }
 
   static let nameTaken = RPCError(.shadowNameTaken, "another shadow has this name")

@@ -147,8 +147,9 @@ public final class SlaveService: Sendable {
 
   func putShadow(_ call: ServerCall<PutShadowHeader, PutShadowReply>) async throws {
     let header = try await call.receiveMessage()
-    try check(header.name)
+    for name in header.group.isEmpty ? [header.name] : header.group.map(\.name) { try check(name) }
     if let mark = header.mark { marks.see(mark, from: call.context.identity.node) }
+    guard header.group.isEmpty else { return try await receive(group: header.group, from: call) }
     try await folder.checkRoom(for: header.bodyBytes)
     guard header.bodyBytes <= Self.maximumShadowBytes else {
       throw RPCError(.invalidShadow, "no shadow has \(header.bodyBytes) bytes")
@@ -161,6 +162,33 @@ public final class SlaveService: Sendable {
     }
   }
 
+  /// Receives several short shadows, and stores them with one flush.
+  private func receive(
+    group: [GroupedShadow], from call: ServerCall<PutShadowHeader, PutShadowReply>
+  )
+    async throws
+  {
+    let count = group.reduce(UInt64(0)) { $0.addingClamped($1.bodyBytes) }
+    guard group.count <= UploadGroup.count, count <= UploadGroup.shadowBytes,
+      group.allSatisfy({ $0.bodyBytes < ShadowParts.partBytes }),
+      Set(group.map(\.name)).count == group.count
+    else { throw RPCError(.invalidShadow, "the shadows repeat a name, or exceed one call") }
+    try await folder.checkRoom(for: count)
+    let (bytes, memory) = try await call.receiveBulk(
+      count: count, maximum: Int(count), entering: shadowsInMemory, workBytes: 2 * Int(count))
+    defer { memory.leave() }
+    if group.contains(where: { segments.trash.contains($0.name) }) { throw ShadowParts.nameTaken }
+    var rest = bytes[...]
+    let shadows = group.map { shadow in
+      defer { rest.removeFirst(Int(shadow.bodyBytes)) }
+      return (key: shadow.name, payload: Array(rest.prefix(Int(shadow.bodyBytes))))
+    }
+    do { try await segments.parts.begin(shadows) } catch let error as SegmentStoreError {
+      throw error.rpcError(node)
+    }
+    try await call.send(PutShadowReply())
+  }
+
   /// Receives and stores a shadow. Returns false if it was stored already.
   private func receive(
     _ header: PutShadowHeader, from call: ServerCall<PutShadowHeader, PutShadowReply>
@@ -169,7 +197,7 @@ public final class SlaveService: Sendable {
     let count = Int(header.bodyBytes)
     func write(_ bytes: [UInt8], as part: Int) async throws -> Bool {
       if segments.trash.contains(name) { throw ShadowParts.nameTaken }
-      if part == 0 { return try await segments.parts.begin(name, with: bytes) }
+      if part == 0 { return try await segments.parts.begin([(name, bytes)]) }
       return try await segments.parts.write(bytes, as: part, of: name)
     }
     if count <= SegmentStore.pieceSizeBytes {
@@ -413,6 +441,7 @@ public final class SlaveService: Sendable {
       deletedShadows: UInt64(trash.count), markIsVoid: isVoid)
     reply.runningSeconds = maintenance.running.seconds
     reply.journalStamp = blocks.stamp
+    reply.takesGroups = true
     reply.undoDays = UInt32(maintenance.configuration.undoDays)
     reply.oldestDeletionSeconds =
       [segments, blocks.segments].compactMap { $0.trash.period?.lowerBound }.min() ?? 0

@@ -94,6 +94,10 @@ final class TestSlave: Sendable {
     running.withLock { $0 = (service, server) }
   }
 
+  var shadowFlushes: UInt64 {
+    running.withLock { $0 }?.service.maintenance.segments.store.statistics().batches ?? 0
+  }
+
   func follow(_ bulletin: Bulletin) { running.withLock { $0 }?.service.follow(bulletin) }
 
   func destroy(blocks keys: [[UInt8]]) async throws {

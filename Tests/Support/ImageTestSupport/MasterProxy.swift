@@ -176,7 +176,8 @@ public final class MasterProxy: Sendable {
 
   private func putObject(_ call: ServerCall<PutObjectHeader, PutObjectReply>) async throws {
     let header = try await call.receiveMessage()
-    let bytes = try await call.receiveBulk(count: header.record?.sealedBytes ?? 0, maximum: 1 << 30)
+    let count = header.group.reduce(header.record?.sealedBytes ?? 0) { $0 + $1.sealedBytes }
+    let bytes = try await call.receiveBulk(count: count, maximum: 1 << 30)
     state.withLock { $0.uploads.append(bytes) }
     try await pass(header, call.context) { master, options in
       try await call.send(answer(master.put(header, bytes, options), call.context))

@@ -10,6 +10,8 @@ struct Committer: Sendable {
   let owner: ImageOwner
   private(set) var context: CallContext
   let command: PlainRow.Command
+  /// The groups in which small objects are sent, or nil if each goes alone.
+  var groups: ObjectGroups?
 
   /// The most attempts at one commit. Each concurrent change of the same rows can make one attempt
   /// fail.
@@ -108,7 +110,7 @@ struct Committer: Sendable {
         let cipher = PictureCipher(ObjectKeys(own: object.key))
         record.pictures = try ObjectCoder.remasked(record, cipher, keys: keys).pictures
       }
-      let reply = try await put(object, PutObjectHeader(record: record, commit: commit))
+      let reply = try await put(object, new: GroupedObject(record: record, commit: commit))
       shadowBytes = reply.shadowBytes
       return reply.commit ?? CommitReply()
     }
@@ -162,22 +164,51 @@ struct Committer: Sendable {
     }
   }
 
+  /// Sends a new object to the leader, with others if it is small.
+  private func put(_ object: SealedObject, new header: GroupedObject) async throws -> GroupedReply {
+    func alone() async throws -> GroupedReply {
+      let reply = try await put(
+        object, PutObjectHeader(record: header.record, commit: header.commit))
+      return GroupedReply(commit: reply.commit, shadowBytes: reply.shadowBytes)
+    }
+    // At level 1 the leader may be a version without groups.
+    guard let groups, header.fitsGroup, owner.imports.withLock({ $0 }) != .impossible else {
+      return try await alone()
+    }
+    var sealed: [UInt8] = []
+    try await object.forEachPiece { sealed += $0 }
+    return try await groups.put(
+      (header, sealed),
+      together: { group in
+        let bytes = group.reduce(into: [UInt8]()) { $0 += $1.sealed }
+        return try await send(PutObjectHeader(group: group.map(\.header))) { try await $0(bytes) }
+          .group
+      }, alone: alone)
+  }
+
   /// Sends the object to the leader. Retries with the same bytes until the deadline.
   func put(_ object: SealedObject, _ header: PutObjectHeader) async throws -> PutObjectReply {
-    try await context.retrying {
-      try await context.confirmCallerWaits()
-      let call = try await owner.master.open(
-        MasterCloudMethods.putObject, CallOptions(within: context))
-      do {
-        try await call.send(header)
-        try await object.forEachPiece { try await call.send(bulk: $0) }
-        try await call.finishSending()
-      } catch let error as RPCError {
-        // A master answers a repeated upload before it has all bytes, and cancels the rest.
-        guard error.code == .cancelled, !Task.isCancelled else { throw error }
-      }
-      return try await call.receiveOnly()
+    try await context.retrying { try await send(header) { try await object.forEachPiece($0) } }
+  }
+
+  /// Makes one `PutObject` call.
+  ///
+  /// - Parameter pieces: passes the encrypted bytes to its argument.
+  private func send(
+    _ header: PutObjectHeader, pieces: (([UInt8]) async throws -> Void) async throws -> Void
+  ) async throws -> PutObjectReply {
+    try await context.confirmCallerWaits()
+    let call = try await owner.master.open(
+      MasterCloudMethods.putObject, CallOptions(within: context))
+    do {
+      try await call.send(header)
+      try await pieces { try await call.send(bulk: $0) }
+      try await call.finishSending()
+    } catch let error as RPCError {
+      // A master answers a repeated upload before it has all bytes, and cancels the rest.
+      guard error.code == .cancelled, !Task.isCancelled else { throw error }
     }
+    return try await call.receiveOnly()
   }
 }
 

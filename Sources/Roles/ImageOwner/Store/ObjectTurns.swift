@@ -17,7 +17,6 @@ final class ObjectTurns: Sendable {
   private let patients = KeyedGates<PatientID>(places: fewObjects)
   private let largeObjects = AdmissionGate(
     name: "large objects", places: fewObjects, bytes: 1, queueLimit: .max)
-  private let rounds = ObjectRounds()
   private let smallObjects: AdmissionGate
   private let caller: Identity?
 
@@ -33,61 +32,9 @@ final class ObjectTurns: Sendable {
     try await series.run(lineage.series) {
       try await patients.run(lineage.patient) {
         guard isSmall else { return try await largeObjects.run(for: nil, store) }
-        return try await smallObjects.run(for: caller) { await rounds.run(store) }
+        return try await smallObjects.run(for: caller, store)
       }
     }
-  }
-}
-
-/// Starts the uploads of small objects in rounds. Uploads that start together share their log
-/// entries, blocks of the journal and flushes at all daemons.
-///
-/// A round starts when it is at least as large as what still runs. So a single object never waits
-/// for a timer. Slow objects delay the others by at most a second.
-final class ObjectRounds: Sendable {
-  /// The most objects in one round. Two rounds can run at once.
-  static let size = 32
-
-  private struct State {
-    var running = 0
-    var waiting: [CheckedContinuation<Void, Never>] = []
-  }
-
-  private static let patience = Duration.seconds(1)
-
-  private let state = Locked(State())
-  private let clock: any Clock
-
-  init(clock: any Clock = Runtime.clock) { self.clock = clock }
-
-  var load: (running: Int, waiting: Int) { state.withLock { ($0.running, $0.waiting.count) } }
-
-  func run<Value>(_ store: () async -> Value) async -> Value {
-    var timer: Task<Void, any Error>?
-    await withCheckedContinuation { turn in
-      change { $0.waiting.append(turn) }
-      timer = Task {
-        while true {
-          try await clock.sleep(for: Self.patience)
-          change(isOverdue: true) { _ in }
-        }
-      }
-    }
-    timer?.cancel()
-    defer { change { $0.running -= 1 } }
-    return await store()
-  }
-
-  private func change(isOverdue: Bool = false, _ body: (inout State) -> Void) {
-    let round = state.withLock { state -> [CheckedContinuation<Void, Never>] in
-      body(&state)
-      let round = Array(state.waiting.prefix(Self.size))
-      guard isOverdue || round.count >= state.running else { return [] }
-      state.waiting.removeFirst(round.count)
-      state.running += round.count
-      return round
-    }
-    for turn in round { turn.resume() }
   }
 }
 

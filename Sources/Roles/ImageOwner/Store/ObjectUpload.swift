@@ -12,6 +12,7 @@ struct ObjectUpload {
   /// When the upload has begun, by this daemon's clock.
   private let began: Timestamp
   private let sealing: AdmissionGate
+  private let stream: StoreAnswers
   private var owner: ImageOwner { committer.owner }
 
   /// The error of an attempt whose rows do not fit into one commit.
@@ -19,7 +20,11 @@ struct ObjectUpload {
 
   private typealias Sealed = (object: SealedObject, namesake: [UInt8])
 
-  init(_ committer: Committer, expectsNew: Bool, began: Timestamp, sealing: AdmissionGate) {
+  init(
+    _ committer: Committer, expectsNew: Bool, began: Timestamp, sealing: AdmissionGate,
+    answering stream: StoreAnswers
+  ) {
+    self.stream = stream
     self.committer = committer
     self.sealing = sealing
     self.began = began
@@ -138,7 +143,7 @@ struct ObjectUpload {
     // With a namesake, the stored form differs from that of these files.
     if namesake.isEmpty { owner.keepForJobs(new.map(\.file), of: object.record) }
     let collection = draft[RowName(.object, object.record.objectID)].facts.collection
-    committer.context.audit(detail: "in \(collection.isEmpty ? "default" : collection)")
+    stream.note(new.map(\.file.id), in: collection.isEmpty ? "default" : collection)
     return replies + answers(for: new, in: object, placement, shadowBytes, objection ?? "")
   }
 

@@ -17,6 +17,10 @@ final class StoreAnswers: Sendable {
   /// Lets one task send at a time. The stream's tasks bound the queue.
   private let turn = AdmissionGate(name: "answers", places: 1, bytes: 1, queueLimit: .max)
   private let archives = Locked<[UInt32: Archive]>([:])
+  /// The answers that wait for their turn, as they were passed to ``send(_:)``.
+  private let waiting = Locked<[[StoreReply]]>([])
+  /// The collection of each new file that has no answer yet.
+  private let collections = Locked<[[UInt8]: String]>([:])
 
   init(_ call: StoreStream.Call, audit: (any AuditTrail)?) {
     self.call = call
@@ -28,19 +32,43 @@ final class StoreAnswers: Sendable {
     archives.withLock { $0[archive, default: Archive()].unansweredFiles += 1 }
   }
 
+  /// Notes the collection of files that were just stored, for the audit.
+  func note(_ files: [FileID], in collection: String) {
+    collections.withLock { for file in files { $0[file.bytes] = collection } }
+  }
+
+  /// Sends the answers after their entry in the audit is flushed. Answers that come up meanwhile
+  /// share the next entry, if it says the same about them.
   func send(_ replies: [StoreReply]) async throws {
+    waiting.withLock { $0.append(replies) }
     let pass = try await turn.enter()
     defer { pass.leave() }
-    let kept = replies.filter { $0.obstacle == nil }
-    // All replies share one entry of the audit.
-    let notes = kept.compactMap { reply -> String? in
+    var entries: [(detail: String, replies: [StoreReply])] = []
+    for replies in waiting.withLock({ exchange(&$0, with: []) }) {
+      let detail = detail(of: replies)
+      if entries.last?.detail != detail { entries.append((detail, [])) }
+      entries[entries.count - 1].replies += replies
+    }
+    for (detail, replies) in entries { try await send(replies, auditedWith: detail) }
+  }
+
+  private func detail(of replies: [StoreReply]) -> String {
+    let stored = collections.withLock { collections in
+      replies.filter { !$0.existed }.compactMap { collections.removeValue(forKey: $0.fileID) }
+    }
+    let notes = replies.filter { $0.obstacle == nil }.compactMap { reply -> String? in
       if !reply.dropped.isEmpty { return "skipped: \(reply.dropped)" }
       return reply.existed
         ? "was stored already" : reply.removedIDs.isEmpty ? nil : "removes other files"
     }
+    return Set(stored.map { "in \($0)" } + notes).sorted().joined(separator: "; ")
+  }
+
+  private func send(_ replies: [StoreReply], auditedWith detail: String) async throws {
+    let kept = replies.filter { $0.obstacle == nil }
     call.context.audit(
       files: (kept.map(\.fileID) + replies.flatMap(\.removedIDs)).filter { !$0.isEmpty },
-      detail: Set(notes).sorted().joined(separator: "; "))
+      detail: detail)
     await record(replies.filter { $0.obstacle != nil })
     for var reply in replies.flatMap(due) {
       // Clients take an id for the sign of a stored file.

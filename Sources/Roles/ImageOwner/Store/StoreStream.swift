@@ -24,24 +24,29 @@ struct StoreStream: Sendable {
   private let began: Timestamp
   private let waiting = Locked(WaitingFiles())
   /// Limits the tasks that prepare a file or store a large object.
-  private let busyTasks = AdmissionGate(
-    name: "files of a stream", places: ObjectTurns.fewObjects, bytes: 1, queueLimit: 1)
+  private let busyTasks: AdmissionGate
+  private let objectGroups: ObjectGroups
   /// Whether no file of this stream was stored already. A sender who repeats one file usually
   /// repeats many.
   private let expectsNew = Locked(true)
 
-  /// The most tasks, including those that store small objects or wait for their round.
-  private static let tasksAtOnce = 3 * ObjectRounds.size
+  /// The most tasks, including those that store small objects or wait for their group.
+  private static let tasksAtOnce = 3 * UploadGroup.count
 
   static func answer(_ call: Call, at owner: ImageOwner) async throws {
     let now = Runtime.clock.wallTime()
     guard let first = try await nextHeader(of: call) else { return }
+    let busyTasks = AdmissionGate(
+      name: "files of a stream", places: ObjectTurns.fewObjects, bytes: 1, queueLimit: 1)
+    let groups = ObjectGroups { busyTasks.load.places > 0 }
+    var committer = Committer(.store, id: CommandID(first.command), at: owner, call.context)
+    committer.groups = groups
     let stream = StoreStream(
-      owner: owner, call: call,
-      committer: Committer(.store, id: CommandID(first.command), at: owner, call.context),
+      owner: owner, call: call, committer: committer,
       answers: StoreAnswers(call, audit: owner.audit),
       turns: ObjectTurns(at: owner, for: call.context.caller),
-      began: owner.uploadStarts.start(of: first, arrivingAt: now))
+      began: owner.uploadStarts.start(of: first, arrivingAt: now), busyTasks: busyTasks,
+      objectGroups: groups)
     try await computeStream { try await stream.run(from: first) }
   }
 
@@ -78,7 +83,7 @@ struct StoreStream: Sendable {
           if running == Self.tasksAtOnce { try await group.next() } else { running += 1 }
           let place = try await busyTasks.enter()
           group.addTask {
-            defer { place.leave() }
+            defer { leave(place) }
             try await work(place)
           }
         }
@@ -91,6 +96,12 @@ struct StoreStream: Sendable {
     end.signal()
     try await store(rest)
     try await pauses
+  }
+
+  /// Ends a task's place among the busy ones. Small objects may have waited for its file.
+  private func leave(_ place: AdmissionPass) {
+    place.leave()
+    objectGroups.reconsider()
   }
 
   /// Stores the waiting files whenever the sender pauses, until the stream ends. The sender may be
@@ -196,7 +207,7 @@ struct StoreStream: Sendable {
       let isShort = owner.waitingFiles.load.bytes > owner.limits.waitingBytes / 2
       let kind = arrival.file.kind
       let groups = waiting.withLock { $0.add(arrival, of: kind, isMemoryShort: isShort) }
-      if groups.allSatisfy(\.makeSmallObject) { place.leave() }
+      if groups.allSatisfy(\.makeSmallObject) { leave(place) }
       try await store(groups)
     }
   }
@@ -236,7 +247,8 @@ struct StoreStream: Sendable {
             let replies = try await turns.run(lineage, isSmall: group.makeSmallObject) {
               let isNew = expectsNew.withLock { $0 }
               return await ObjectUpload(
-                committer, expectsNew: isNew, began: began, sealing: turns.sealing
+                committer, expectsNew: isNew, began: began, sealing: turns.sealing,
+                answering: answers
               ).store(group)
             }
             if replies.contains(where: \.existed) { expectsNew.withLock { $0 = false } }

@@ -21,6 +21,7 @@ struct UploadCalls: Sendable {
     router.streaming(MasterCloudMethods.putObject) { call in
       var reply = try await foreground.run { try await putObject(call) }
       reply.commit?.undoDays = UInt32(undoDays)
+      for at in reply.group.indices { reply.group[at].commit?.undoDays = UInt32(undoDays) }
       try await call.send(reply)
     }
     router.unary(MasterCloudMethods.listRewrites) { request, context in
@@ -86,18 +87,14 @@ struct UploadCalls: Sendable {
     -> PutObjectReply
   {
     let header = try await call.receiveMessage()
+    guard header.group.isEmpty else { return try await put(group: header.group, from: call) }
     let context = call.context
-    guard var record = header.record, let commit = header.commit else {
-      throw RPCError(.invalidArgument, "the header needs a record and a commit")
-    }
-    try RecordRules.check(record, commit, replacing: header.replaces)
-    record.site = context.identity.site
+    let (record, commit) = try checked(header.record, header.commit, header.replaces, context)
     context.audit(
       files: record.files.map(\.fileID), detail: header.replaces.isEmpty ? "" : "written anew")
     // Fail fast: refuse, or repeat the first reply, before the client sends the object.
     try await log.readBarrier()
-    try await RecordRules.check(RecordRules.needs(of: record.pictures), against: queries.keys)
-    try await RowRules.checkKeys(of: commit, at: record.site, against: queries.keys)
+    try await checkKeys(of: record, commit)
     let draft = CommitUpload(record: record, commit: commit, replaces: header.replaces)
     if let reply = try await firstReply(to: draft, context) { return reply }
     try await queries.audit(commit, context)
@@ -108,6 +105,59 @@ struct UploadCalls: Sendable {
       throw RPCError(.staleEpoch, "another upload of this object came first")
     }
     return reply
+  }
+
+  /// Checks the form of an upload, and returns it with the caller's site.
+  private func checked(
+    _ record: ObjectRecord?, _ commit: RowCommit?, _ replaces: [RowVersion], _ context: CallContext
+  ) throws -> (ObjectRecord, RowCommit) {
+    guard var record, let commit else {
+      throw RPCError(.invalidArgument, "the header needs a record and a commit")
+    }
+    try RecordRules.check(record, commit, replacing: replaces)
+    record.site = context.identity.site
+    return (record, commit)
+  }
+
+  private func checkKeys(of record: ObjectRecord, _ commit: RowCommit) async throws {
+    try await RecordRules.check(RecordRules.needs(of: record.pictures), against: queries.keys)
+    try await RowRules.checkKeys(of: commit, at: record.site, against: queries.keys)
+  }
+
+  /// Stores those objects of a group that are new, and that pass all checks of a single object.
+  private func put(group: [GroupedObject], from call: ServerCall<PutObjectHeader, PutObjectReply>)
+    async throws -> PutObjectReply
+  {
+    let context = call.context
+    let count = group.reduce(UInt64(0)) { $0.addingClamped($1.sealedBytes) }
+    guard group.count <= UploadGroup.count, count <= UploadGroup.bytes,
+      group.allSatisfy(\.fitsGroup)
+    else { throw RPCError(.invalidArgument, "these objects cannot share a call") }
+    try await log.readBarrier()
+    let (bytes, memory) = try await call.receiveBulk(
+      count: count, maximum: Int(count), entering: uploadsInMemory, workBytes: 4 * Int(count))
+    defer { memory.leave() }
+    var rest = bytes[...]
+    var sound: [(number: Int, draft: CommitUpload, sealed: [UInt8])] = []
+    for (number, object) in group.enumerated() {
+      let sealed = Array(rest.prefix(Int(object.sealedBytes)))
+      rest.removeFirst(sealed.count)
+      guard let (record, commit) = try? checked(object.record, object.commit, [], context),
+        ArrivingObject.end(of: sealed) == record.lastMac,
+        (try? await checkKeys(of: record, commit)) != nil
+      else { continue }
+      sound.append((number, CommitUpload(record: record, commit: commit), sealed))
+    }
+    let now = Runtime.clock.wallTime()
+    let new = try await queries.read(context) { [sound] reader in
+      sound.compactMap { number, draft, sealed in
+        (try? reader.uploadTable.nextEpoch(ofNew: draft, at: now)).map {
+          GroupUpload.Object(number: number, draft: draft, epoch: $0, sealed: sealed[...])
+        }
+      }
+    }
+    let replies = try await GroupUpload(pipeline: uploads, context: context).store(new)
+    return PutObjectReply(group: group.indices.map { replies[$0] ?? GroupedReply() })
   }
 
   /// Returns the reply to an earlier attempt that has stored this object, or nil if the object is

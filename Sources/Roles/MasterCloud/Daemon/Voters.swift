@@ -44,7 +44,8 @@ extension MasterSettings {
     return try await MasterService(
       node: common.node, cluster: common.cluster, directory: common.stateDirectory,
       configuration: master, keys: keys, dialer: node.dialer(),
-      peers: node.dialer(limits: peerLimits), keyControl: node.keyControlChannel(),
+      peers: node.dialer(limits: peerLimits, on: node.group.first),
+      keyControl: node.keyControlChannel(),
       audit: node.audit, workers: node.workers,
       onHalt: { node.fail(Self.halted($0)) })
   }
@@ -53,7 +54,7 @@ extension MasterSettings {
     try await WitnessService(
       node: common.node, cluster: common.cluster, directory: common.stateDirectory,
       voters: master.voters, configuration: master.consensus,
-      peers: node.dialer(limits: peerLimits), logger: node.logger,
+      peers: node.dialer(limits: peerLimits, on: node.group.first), logger: node.logger,
       onHalt: { node.fail(Self.halted($0)) })
   }
 

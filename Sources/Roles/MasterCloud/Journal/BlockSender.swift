@@ -55,11 +55,7 @@ final class BlockSender: Sendable {
 
   /// Returns when enough slaves have all that this master had applied before the call.
   func flush() async throws(RPCError) {
-    let target: UInt64?
-    do { target = try await state.read { try $0.blockTable.lastUnsent() } } catch {
-      throw RPCError(answering: error)
-    }
-    guard let target else { return }
+    guard let target = state.lastUnsentBlock else { return }
     // Group commit: the blocks that come up during a round share the next one.
     while try await runningRound().value.get() < target {
       if Task.isCancelled { throw RPCError(.cancelled, "the journal is still being written") }

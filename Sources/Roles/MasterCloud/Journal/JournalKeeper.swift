@@ -35,19 +35,19 @@ struct JournalKeeper: Sendable {
     @Sendable func isCurrent() async -> Bool {
       (try? await log.readBarrier(noOlderThan: 2000)) != nil && restores.isSound
     }
-    workers.start(Worker("journal", every: .seconds(1))) {
-      if try await state.read({ try $0.blockTable.lastUnsent() }) != nil, await isCurrent() {
+    workers.start(Worker("journal", every: .seconds(1), isLight: true)) {
+      if state.lastUnsentBlock != nil, await isCurrent() {
         try await sender.flush()
       }
       return .idle
     }
     var compared: (situation: Situation, until: Instant)?
-    workers.start(Worker("journal copies", every: .seconds(2))) {
+    workers.start(Worker("journal copies", every: .seconds(2), isLight: true)) {
       let present = try await situation()
       if let compared, compared.situation == present, .now < compared.until { return .idle }
       guard await isCurrent() else { return .after(.milliseconds(250)) }
       compared = nil
-      try await compare()
+      try await computeStream { try await compare() }
       if reconciler.findings.withLock({ Set($0.keys) }).isSuperset(of: present.stamps.keys) {
         compared = (present, .now + .seconds(30))
       }

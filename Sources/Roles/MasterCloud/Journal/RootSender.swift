@@ -17,7 +17,7 @@ final class RootSender: Sendable {
 
   func start(on workers: Workers, restores: RestoreGuard) {
     guard let roots = sender.roots else { return }
-    workers.start(Worker("root", every: .seconds(1), wakeOn: requests)) { [self] in
+    workers.start(Worker("root", every: .seconds(1), wakeOn: requests, isLight: true)) { [self] in
       if roots.isBehind { try await roots.fetch() }
       guard let known = roots.latest, known.name.sequence != sentSerial.withLock({ $0 }),
         restores.isSound, case let holders = sender.holders, !holders.isEmpty

@@ -23,7 +23,8 @@ struct AuditCollector: Sendable {
 
   func start(on workers: Workers, while isSound: @escaping @Sendable () -> Bool) {
     var busyUntil = workers.clock.now
-    workers.start(Worker("audit collection", every: .seconds(1), priority: .utility)) {
+    workers.start(Worker("audit collection", every: .seconds(1), priority: .utility, isLight: true))
+    {
       guard isSound() else { return .idle }
       if try await collect() { busyUntil = workers.clock.now + .seconds(1) }
       return workers.clock.now < busyUntil ? .after(.milliseconds(100)) : .idle

@@ -68,7 +68,7 @@ struct LeaderDuties: Sendable {
       try await journal.checkpointIfDue(at: workers.clock.wallTime())
     }
     let retries = Backoff(first: .seconds(1), longest: .seconds(5))
-    workers.start(Worker("newcomers", every: .seconds(1), backoff: retries)) {
+    workers.start(Worker("newcomers", every: .seconds(1), backoff: retries, isLight: true)) {
       // Only a slave can show that the state is sound.
       if restores.isSound || newcomers.roster.slaves.slaves.isEmpty { try await newcomers.add() }
       return .idle
@@ -92,7 +92,9 @@ struct LeaderDuties: Sendable {
 
   private func startComparingStates() {
     let pause = Duration.seconds(5)
-    workers.start(Worker("state comparison", every: pause, after: pause, priority: .utility)) {
+    workers.start(
+      Worker("state comparison", every: pause, after: pause, priority: .utility, isLight: true)
+    ) {
       comparison.compare(await state.marks(), with: await voter.marksOfOthers())
       return .idle
     }
@@ -103,7 +105,7 @@ struct LeaderDuties: Sendable {
     _ name: String, every interval: Duration = .seconds(1),
     _ step: @escaping @Sendable () async throws -> Void
   ) {
-    workers.start(Worker(name, every: interval)) {
+    workers.start(Worker(name, every: interval, isLight: true)) {
       if restores.isSound { try await step() }
       return .idle
     }
@@ -124,7 +126,7 @@ struct LeaderDuties: Sendable {
   private func startStoringInventory() {
     var isSent = false
     var stored: [UInt8]? = nil
-    workers.start(Worker("key inventory", every: .seconds(1), priority: .utility)) {
+    workers.start(Worker("key inventory", every: .seconds(1), priority: .utility, isLight: true)) {
       // The key control entity rotates keys only after a master has sent it the inventory.
       if !exchange(&isSent, with: true) {
         try await keys.refresh(inventory: try? await state.inventory())

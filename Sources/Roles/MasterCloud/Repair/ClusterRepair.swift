@@ -81,12 +81,12 @@ actor ClusterRepair {
     // The end of the last leadership may have cancelled repairs.
     surveyed = nil
     // Reconcile even if repair is off. Otherwise deleted shadows that objects need would expire.
-    workers.start(Worker("slave audit", every: Self.pause, priority: .utility)) {
+    workers.start(Worker("slave audit", every: Self.pause, priority: .utility, isLight: true)) {
       await self.inspectSlaves(on: workers)
       return .idle
     }
     guard configuration.isOn else { return }
-    workers.start(Worker("repair", every: Self.pause, priority: .utility)) {
+    workers.start(Worker("repair", every: Self.pause, priority: .utility, isLight: true)) {
       try await self.round()
       return .idle
     }
@@ -96,7 +96,9 @@ actor ClusterRepair {
   private func inspectSlaves(on workers: Workers) {
     let running = Set(workers.statuses.map(\.name))
     for slave in slaves.slaves.keys where !running.contains("audit of \(slave)") {
-      workers.start(Worker("audit of \(slave)", every: Self.pause, priority: .utility)) { [self] in
+      workers.start(
+        Worker("audit of \(slave)", every: Self.pause, priority: .utility, isLight: true)
+      ) { [self] in
         guard slaves.slaves[slave] != nil else { return .done }
         if slaves.isReachable(slave) { await inspect(slave) }
         return .idle
@@ -126,7 +128,9 @@ actor ClusterRepair {
         log(findings)
         // The status counts the lost files now, so the holes need not keep it unhealthy.
         bad.accept(findings.accepted)
-        let (isDone, left) = await repair(findings.items)
+        let (isDone, left) = try await computeStream { [findings] in
+          await self.repair(findings.items)
+        }
         // Survey again later if anything may change without an event: a failed repair may succeed,
         // an upload that chose a lost slave earlier may commit, a lost object may be deleted. Only
         // a survey forgets the bad shadows of a deleted object.

@@ -26,7 +26,7 @@ struct FollowerChecks: Sendable {
     let pause = Duration.seconds(10)
     let day = Duration.seconds(86_400)
     // The leader watches too, because a thief may use its key from another machine.
-    workers.start(Worker("deletions", every: pause, after: pause)) {
+    workers.start(Worker("deletions", every: pause, after: pause, isLight: true)) {
       await checkDeletions()
       return .idle
     }

@@ -308,7 +308,8 @@ public final class MasterService: Sendable {
       on: workers)
     state.checkpointWhenQuiet(on: workers)
     // This runs on followers too, because the leader may be stolen.
-    workers.start(Worker("removals", every: .seconds(10), priority: .utility)) { [self] in
+    workers.start(Worker("removals", every: .seconds(10), priority: .utility, isLight: true)) {
+      [self] in
       let counts = try await state.counts()
       try await massRemoval.check(
         counts.removedFiles, of: counts.files + counts.removedFiles,
@@ -321,7 +322,7 @@ public final class MasterService: Sendable {
   func startLog() async {
     voter.start()
     // An installed snapshot fills its own index. The later steps only retry after a failure.
-    workers.start(Worker("search index", every: .seconds(5))) { [self] in
+    workers.start(Worker("search index", every: .seconds(5), isLight: true)) { [self] in
       let begin = workers.clock.now
       guard await !state.canSearch, try await state.fillIndex() else { return .idle }
       let milliseconds = (workers.clock.now - begin).wholeMilliseconds

@@ -12,7 +12,9 @@ extension ClusterState {
     var seen: UInt64 = 0
     var written: UInt64 = 0
     let pause = Duration.seconds(5)
-    workers.start(Worker("state file", every: pause, after: pause, priority: .utility)) { [self] in
+    workers.start(
+      Worker("state file", every: pause, after: pause, priority: .utility, isLight: true)
+    ) { [self] in
       let applied = try await appliedIndex()
       let isQuiet = applied < exchange(&seen, with: applied) + Self.fewEntries
       // A reader, such as a snapshot, makes this fail. The next pause tries again.

@@ -184,6 +184,7 @@ struct GuardedLog: ReplicatedLog {
   }
 
   private func require(level needed: UInt32) async throws(RPCError) {
+    if knownLevel.withLock({ $0 }) >= needed { return }
     try await log.readBarrier()
     let level = try await level()
     guard level < needed else { return }

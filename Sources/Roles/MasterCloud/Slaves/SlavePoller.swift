@@ -13,14 +13,14 @@ struct SlavePoller: Sendable {
   /// so it polls half as often.
   func start(on workers: Workers, leadership: LeadershipWatch) {
     var rounds = 0
-    workers.start(Worker("slaves", every: .seconds(1), after: .seconds(1))) {
+    workers.start(Worker("slaves", every: .seconds(1), after: .seconds(1), isLight: true)) {
       rounds += 1
       if leadership.period != nil || !restores.isSound || rounds % 2 == 0 {
         try await poll(sendsMark: false)
       }
       return .idle
     }
-    workers.start(Worker("marks", every: .seconds(1))) {
+    workers.start(Worker("marks", every: .seconds(1), isLight: true)) {
       await sendMark()
       return .idle
     }

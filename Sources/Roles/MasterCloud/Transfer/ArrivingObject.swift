@@ -64,7 +64,8 @@ final class ArrivingObject: Sendable {
     return known.isEmpty ? bytes[...] : known + bytes
   }
 
-  private static func end(of bytes: [UInt8]) -> [UInt8] {
+  /// Returns the MAC at the end of encrypted bytes.
+  static func end(of bytes: [UInt8]) -> [UInt8] {
     Array(bytes[max(0, bytes.count - AES256GCM.macBytes)...])
   }
 

@@ -13,12 +13,28 @@ struct ShadowWriter: Sendable {
     _ body: ShadowBody, named name: [UInt8], to slave: String,
     _ options: CallOptions
   ) async throws(RPCError) {
+    let header = PutShadowHeader(name: name, bodyBytes: UInt64(body.byteCount), mark: mark)
+    try await write(header, body, to: slave, options)
+  }
+
+  /// Writes several short shadows in one call, and returns once all are durable on the slave.
+  func write(group: [(name: [UInt8], body: [UInt8])], to slave: String, _ options: CallOptions)
+    async throws(RPCError)
+  {
+    let listed = group.map { GroupedShadow(name: $0.name, bodyBytes: UInt64($0.body.count)) }
+    let bytes = group.reduce(into: [UInt8]()) { $0 += $1.body }
+    try await write(
+      PutShadowHeader(mark: mark, group: listed), ShadowBody(byteCount: bytes.count) { bytes },
+      to: slave, options)
+  }
+
+  private func write(
+    _ header: PutShadowHeader, _ body: ShadowBody, to slave: String, _ options: CallOptions
+  ) async throws(RPCError) {
     var isOwnFault = false
     do throws(RPCError) {
       let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.putShadow, options)
-      try await call.send(
-        PutShadowHeader(
-          name: name, bodyBytes: UInt64(body.byteCount), mark: mark))
+      try await call.send(header)
       var sent = 0
       while sent < body.byteCount {
         let piece: [UInt8]

@@ -1,5 +1,4 @@
 import Base
-import Enrollment
 import Keys
 import Logging
 import MasterState
@@ -25,6 +24,8 @@ struct UploadPipeline: Sendable {
   private let smallObjects = AdmissionGate(
     name: "small objects", places: 128, bytes: 1, queueLimit: .max)
   private static let smallBytes = 1 << 20
+  /// Limits the groups of all owners, so that their shadows fit a slave's queue of writes.
+  let groups = AdmissionGate(name: "groups of objects", places: 8, bytes: 1, queueLimit: .max)
 
   /// The largest number of attempts of one upload. Each attempt avoids the slaves that failed
   /// before.
@@ -41,7 +42,6 @@ struct UploadPipeline: Sendable {
     self.keys = keys
     self.active = active
     self.logger = logger
-
   }
 
   /// Stores the sealed object and returns once its placement is committed.
@@ -49,15 +49,14 @@ struct UploadPipeline: Sendable {
   func store(_ draft: CommitUpload, sealed: ArrivingObject, within context: CallContext)
     async throws -> PutObjectReply?
   {
-    let record = draft.record ?? ObjectRecord()
-    let id = try RecordRules.objectID(record.objectID)
+    let id = try RecordRules.objectID(draft.record?.objectID ?? [])
     let place = sealed.byteCount <= Self.smallBytes ? try await smallObjects.enter() : nil
     defer { place?.leave() }
     var failed: Set<String> = []
     var lastError = RPCError(.unavailable, "no attempt was made")
     for _ in 0..<Self.attempts {
       do {
-        return try await attempt(record, id, sealed, draft, avoiding: failed, within: context)
+        return try await attempt(id, sealed, draft, avoiding: failed, within: context)
       } catch let failure as ShadowWriteFailure {
         failed.formUnion(failure.slaves)
         lastError = failure.rpcError
@@ -71,42 +70,27 @@ struct UploadPipeline: Sendable {
   }
 
   private func attempt(
-    _ record: ObjectRecord, _ id: ObjectID, _ sealed: ArrivingObject, _ draft: CommitUpload,
-    avoiding failed: Set<String>,
+    _ id: ObjectID, _ sealed: ArrivingObject, _ draft: CommitUpload, avoiding failed: Set<String>,
     within context: CallContext
   ) async throws -> PutObjectReply? {
-    let (sharing, nodes) = try await placement.placesForUpload(on: slaves, avoiding: failed)
-    let epoch = try await state.lastEpoch(of: id) + 1
-    let placements = zip(nodes, UInt32(1)...).map { node, index in
-      let name = ShadowName(id: id, site: record.site, slave: node)
-      return ShadowPlacement(
-        index: index, slave: node, name: name.make())
-    }
-    let upload = PendingUpload(objectID: id, epoch: epoch)
-    active.insert(upload)
-    defer { active.remove(upload) }
-    // Commit the shadows' names before the first shadow is sent: after a crash, the sweep finds
-    // what was written.
-    let begin = BeginUpload(
-      objectID: id.bytes, epoch: epoch, placements: placements, site: record.site,
-      sealedBytes: record.sealedBytes, fileCount: record.fileCount,
-      isRewrite: !draft.replaces.isEmpty)
-    let begun = try await log.propose(.beginUpload(begin))
+    let places = try await placement.placesForUpload(on: slaves, avoiding: failed)
+    let attempt = try await UploadAttempt(draft, epoch: state.lastEpoch(of: id) + 1, on: places)
+    active.insert(attempt.upload)
+    defer { active.remove(attempt.upload) }
+    let begun = try await log.propose(attempt.begin)
     try begun.check()
     if begun.existed { return nil }
     do {
-      let macKey = SecretBytes(randomCount: ShadowCodec.macKeyBytes, entropy: entropy)
-      let layout = try StripeLayout(of: record, threshold: sharing.threshold)
-      let missing = try await write(
-        sealed, ShadowCodec(layout, objectID: id, epoch: epoch, macKey: macKey),
-        placements, sharing,
-        avoiding: failed, within: context)
-      let reply = try await commit(
-        draft, upload, placements, sharing, macKey, bytes: layout.bodyByteCount * placements.count)
+      let missing = try await write(sealed, attempt, avoiding: failed, within: context)
+      let outcome = try await log.propose(attempt.commit(under: keys.ring))
+      try outcome.check()
       for placement in missing { slaves.reportMissing(placement.name, on: placement.slave) }
-      return reply
+      if outcome.existed { return nil }
+      return PutObjectReply(
+        commit: outcome.commit, shadows: UInt32(attempt.placements.count),
+        shadowBytes: attempt.shadowBytes)
     } catch {
-      await abort(upload)
+      await abort(attempt.upload)
       throw error
     }
   }
@@ -114,7 +98,7 @@ struct UploadPipeline: Sendable {
   // MARK: Writing shadows
 
   private static let gracePeriod = Duration.seconds(1)...Duration.seconds(10)
-  private static let writeTimeout = Duration.seconds(30)
+  static let writeTimeout = Duration.seconds(30)
   private static let gracePeriodFactor = 4
 
   private enum WriteEvent: Sendable {
@@ -134,12 +118,13 @@ struct UploadPipeline: Sendable {
   ///
   /// - Returns: Placements whose shadows are missing, for repair.
   private func write(
-    _ sealed: ArrivingObject, _ codec: ShadowCodec,
-    _ placements: [ShadowPlacement],
-    _ sharing: Sharing, avoiding failed: Set<String>, within context: CallContext
+    _ sealed: ArrivingObject, _ attempt: UploadAttempt, avoiding failed: Set<String>,
+    within context: CallContext
   ) async throws -> [ShadowPlacement] {
+    let placements = attempt.placements
+    let sharing = attempt.sharing
     let all = Set(placements.indices)
-    let feed = ShadowFeed(codec, shadowCount: placements.count, read: sealed.bytes) {
+    let feed = ShadowFeed(attempt.codec, shadowCount: placements.count, read: sealed.bytes) {
       isEnough(all.subtracting($0), placements, sharing)
         || canAvoidOthers(than: all.subtracting($0), placements, failed)
     }
@@ -198,18 +183,18 @@ struct UploadPipeline: Sendable {
     }
     if let failure = await feed.failure { throw failure }
     return try missing(
-      placements, sharing, stored: stored, failures: failures, blamesOthers: !isQuorumLost, context)
+      of: attempt, stored: stored, failures: failures, blamesOthers: !isQuorumLost, context)
   }
 
   /// The placements without a shadow. Throws if they are too many.
   ///
   /// - Parameter blamesOthers: slaves that have neither stored their shadow nor failed count as
   ///   slow.
-  private func missing(
-    _ placements: [ShadowPlacement], _ sharing: Sharing, stored: Set<Int>,
-    failures: [Int: RPCError],
-    blamesOthers: Bool, _ context: CallContext
+  func missing(
+    of attempt: UploadAttempt, stored: Set<Int>, failures: [Int: RPCError], blamesOthers: Bool,
+    _ context: CallContext
   ) throws -> [ShadowPlacement] {
+    let placements = attempt.placements
     // The caller's deadline or cancellation says nothing about the slaves.
     guard stored.count == placements.count || (context.remaining > .zero && !Task.isCancelled)
     else {
@@ -221,14 +206,14 @@ struct UploadPipeline: Sendable {
       failures[offset] = .slowSlave
       slaves.reportWrite(to: placements[offset].slave, failure: RPCError.slowSlave.message)
     }
-    guard isEnough(stored, placements, sharing) else {
+    guard isEnough(stored, placements, attempt.sharing) else {
       throw ShadowWriteFailure(failures: failures.map { (placements[$0].slave, $1) })
     }
     return failures.keys.sorted().map { placements[$0] }
   }
 
   /// How long to wait for the slower half of the slaves.
-  private static func gracePeriod(since began: Instant) -> Duration {
+  static func gracePeriod(since began: Instant) -> Duration {
     let elapsed = Instant.now - began
     return min(max(gracePeriod.lowerBound, elapsed * gracePeriodFactor), gracePeriod.upperBound)
   }
@@ -270,31 +255,8 @@ struct UploadPipeline: Sendable {
 
   // MARK: Ending the upload
 
-  private func commit(
-    _ draft: CommitUpload, _ upload: PendingUpload,
-    _ placements: [ShadowPlacement],
-    _ sharing: Sharing, _ macKey: SecretBytes, bytes: Int
-  ) async throws -> PutObjectReply? {
-    guard let (version, key) = keys.ring.current(.threshold) else {
-      throw RPCError(.noKey, "this master has no threshold key")
-    }
-    let encrypted = EncryptedThreshold(
-      threshold: sharing.threshold, macKey: macKey, key: key, keyVersion: version,
-      objectID: upload.objectID, epoch: upload.epoch, entropy: entropy)
-    var commit = draft
-    commit.epoch = upload.epoch
-    commit.placements = placements
-    commit.encryptedThreshold = encrypted.bytes
-    commit.thresholdKeyVersion = version
-    let outcome = try await log.propose(.commitUpload(commit))
-    try outcome.check()
-    if outcome.existed { return nil }
-    return PutObjectReply(
-      commit: outcome.commit, shadows: UInt32(sharing.shadowCount), shadowBytes: UInt64(bytes))
-  }
-
   /// Tries to abort an upload; the sweep aborts those for which this fails.
-  private func abort(_ upload: PendingUpload) async {
+  func abort(_ upload: PendingUpload) async {
     let abort = AbortUpload(objectID: upload.objectID.bytes, epoch: upload.epoch)
     do {
       _ = try await log.propose(.abortUpload(abort))

@@ -35,6 +35,13 @@ package struct UploadTable: StateTable {
     return nil
   }
 
+  /// Returns the epoch for the next attempt of an upload, or nil if its object is stored. Throws as
+  /// ``check(_:at:)`` does.
+  package func nextEpoch(ofNew upload: CommitUpload, at time: Timestamp) throws -> UInt32? {
+    guard try check(upload, at: time) == nil else { return nil }
+    return try lastEpoch(of: RecordRules.objectID(upload.record?.objectID ?? [])) + 1
+  }
+
   /// Throws if the upload would bring back an erased file, also one without an instance token. A
   /// rewrite only keeps files that are stored.
   private func refuseErasedFiles(of upload: CommitUpload) throws {
