@@ -14,11 +14,12 @@ struct ImportCommand: ClusterCommand {
     abstract: "Take in a folder that 'export --all' has written.",
     discussion: """
       Records the objections, then stores the files under their original names, with their \
-      patients, labels, lists and saved findings. What the other cluster has erased, replaced or \
-      removed stays out here too. Each file must have the SHA-256 that the manifest states. \
+      patients, labels, lists, saved findings, legal holds and rules of retention. What the other \
+      cluster has erased, replaced or removed stays out here too. Each file must have the SHA-256 \
+      that the manifest states. \
       Nothing is shared: new series go to the collection 'default'. After an interruption, run it \
-      again. It requires the role uploader, and for lists and erasures also admin. Findings need \
-      reader and admin.
+      again. It requires the role uploader, and for lists, erasures, holds and rules also admin. \
+      Findings need reader and admin.
 
       It also takes an export of archive format 0: see docs/operate/upgrade-from-format-0.md.
 
@@ -27,7 +28,7 @@ struct ImportCommand: ClusterCommand {
 
       JSON: the lines of 'sfmedir upload'; a line {"type":"problem"} with error, advice, code, \
       reason for each missing file and each row that has failed; then one {"type":"import"} with \
-      labels, objections, lists, findings, problems, command_id.
+      labels, objections, lists, findings, holds, rules, problems, command_id.
 
       Exit codes: 0; 1 some files or rows failed; 65 a table is invalid, and nothing was imported.
       """)
@@ -39,10 +40,9 @@ struct ImportCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     let export = try SiteExport(folder: folder, site: cluster.person.site)
     for remark in export.remarks { output.remark(remark) }
-    for role in export.lists.isEmpty && export.keptOut.isEmpty
-      ? [Role.uploader] : [.uploader, .admin]
-    {
-      try cluster.require(role)
+    try cluster.require(.uploader)
+    if !export.lists.isEmpty || !export.keptOut.isEmpty || !export.retention.imports.isEmpty {
+      try cluster.require(.admin)
     }
     for role in export.findings.isEmpty ? [] : [Role.reader, .admin] { try cluster.require(role) }
     let owner = try cluster.site(.imageOwner)
@@ -85,6 +85,7 @@ struct ImportCommand: ClusterCommand {
     // An objection by a file is for its patient, so the studies must have theirs first.
     problems += try await place(export.patients, of: outcomes, at: owner)
     problems += try await withhold(export.withheldDigests.map { .fileDigest($0) }, at: owner)
+    problems += await keep(export.retention, at: owner)
     guard report.notTried == 0 else { return .someFailed }
     // A study must have joined its patient before that patient gets labels.
     for namesPatient in [true, false] {
@@ -128,6 +129,28 @@ struct ImportCommand: ClusterCommand {
     return (placing.failures + failures).map {
       CommandFailure($0, during: "giving studies the patients of \(PatientTable.fileName)")
     }
+  }
+
+  /// Places the holds, and then sets the rules. After any failure it sets no further rule,
+  /// because studies would be due too early.
+  private func keep(_ tables: RetentionTables, at owner: Site) async -> [CommandFailure] {
+    var failures: [CommandFailure] = []
+    for (name, act) in tables.imports {
+      if case .importRule = act, !failures.isEmpty {
+        return failures + [
+          CommandFailure(.someFailed, "rules of retention wait for a repeated import")
+        ]
+      }
+      do {
+        if let failure = try await owner.retention(act).outcomes.first?.failure {
+          throw failure.error
+        }
+      } catch {
+        failures.append(CommandFailure(error, during: printable("importing \(name)")))
+        if failures.last?.isUnanswered == true { break }
+      }
+    }
+    return failures
   }
 
   private func withhold(_ names: [SubjectTarget.Name], at owner: Site) async throws
@@ -202,9 +225,12 @@ struct ImportCommand: ClusterCommand {
     output.fail(items: problems)
     let labels = export.labels.reduce(0) { $0 + $1.labels.count }
     let objections = export.withheldPatients.count + export.withheldDigests.count
+    let holds = export.retention.holds.count
+    let rules = export.retention.rules.count
     output.emit([
       "type": "import", "labels": JSONValue(labels), "objections": JSONValue(objections),
       "lists": JSONValue(export.lists.count), "problems": JSONValue(problems.count),
+      "holds": JSONValue(holds), "rules": JSONValue(rules),
       "findings": JSONValue(export.findings.count), "command_id": .string(command.description),
     ])
     var parts = [
@@ -212,6 +238,9 @@ struct ImportCommand: ClusterCommand {
       Units.count(export.lists.count, "list"),
     ]
     if !export.findings.isEmpty { parts.append(Units.count(export.findings.count, "finding")) }
+    if holds + rules > 0 {
+      parts += [Units.count(holds, "legal hold"), Units.count(rules, "rule")]
+    }
     output.print(
       parts.joined(separator: ", ")
         + (problems.isEmpty ? " imported" : " read; \(problems.count) failed"))
