@@ -13,7 +13,7 @@ import Testing
 @testable import ImageUser
 
 extension UserFixture {
-  fileprivate static func caching(
+  static func caching(
     like other: UserFixture? = nil, site: String = "main", network: TestNetwork? = nil
   ) async throws -> UserFixture {
     let folder = try other?.folder ?? TemporaryDirectory()
@@ -298,6 +298,29 @@ extension UserFixture {
     fixture.user.link.note(nil)
     try await network.publish(TestImages.keys())
     #expect(await fixture.refusalOfFrame(id) == .notStored)
+    await fixture.stop()
+  }
+
+  @Test func aCutAnswersWaitingCallsFromTheSiteAndEndsWithTheNextAcknowledgement() async throws {
+    let fixture = try await UserFixture.caching()
+    let id = try await fixture.store(scan(1, patient: 1))
+    _ = try await fixture.frame(.id(id.bytes))
+    #expect(try await fixture.listing(.init()).asOfMilliseconds == 0)
+    let contact = Locked(Contact.lost)
+    let link = fixture.user.link
+    let workers = Workers(logger: fixture.user.logger)
+    link.watchForCuts(on: workers) { contact.withLock { $0 } }
+    let refusal = await refusalOf {
+      try await link.run { await Wakeup().wait(atMost: .seconds(3600), on: Runtime.clock) }
+    }
+    #expect(refusal?.reason == .mastersUnreachable)
+    let (header, file) = try await fixture.get(id.bytes)
+    #expect(try header.asOfMilliseconds > 0 && file == scan(1, patient: 1))
+    #expect(try await fixture.listing(.init()).asOfMilliseconds > 0)
+    contact.withLock { $0 = .acknowledged }
+    await eventually { link.outage == nil }
+    #expect(try await fixture.listing(.init()).asOfMilliseconds == 0)
+    await workers.stop()
     await fixture.stop()
   }
 
