@@ -103,8 +103,8 @@ struct PeriodComparison: Sendable {
     let time = Runtime.clock.wallTime()
     var others: Set<String> = []
     if !request.withoutUndated {
-      let listing = try await comparison.listUndated(known: nil, isThorough: true) {
-        [days, stamps] in $0.day.map(days.contains) == true && stamps[$0.uid.hashValue] == nil
+      let listing = try await comparison.listUndated(known: nil) { [days, stamps] in
+        $0.day.map(days.contains) == true && stamps[$0.uid.hashValue] == nil
       }
       others = Set(listing.studies.map(\.uid))
       try await compare(listing, with: comparison)

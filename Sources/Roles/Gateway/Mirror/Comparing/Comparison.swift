@@ -89,18 +89,16 @@ struct Comparison: Sendable {
   ///
   /// - Parameters:
   ///   - known: their UIDs from an earlier search of the whole PACS, or nil to search it.
-  ///   - isThorough: whether that search uses two keys, to find studies that lack one.
   ///   - keepsDated: gets each other study that is seen, also repeatedly, and says whether to list
   ///     it too. Ranges of dates may have missed it.
-  mutating func listUndated(
-    known: [String]?, isThorough: Bool = false, keepsDated: @escaping (PACSStudy) -> Bool
-  ) async throws -> Listing {
+  mutating func listUndated(known: [String]?, keepsDated: @escaping (PACSStudy) -> Bool)
+    async throws -> Listing
+  {
     var studies: [String: PACSStudy] = [:]
     let gaps = try await listing {
       if $0.day == nil || keepsDated($0) { studies[$0.uid] = $0 }
     } with: {
-      guard let known else { return try await $0.sweep(isThorough: isThorough) }
-      try await $0.listUndated(known: known)
+      if let known { try await $0.listUndated(known: known) } else { try await $0.sweep() }
     }
     return Listing(studies.values, gaps.filter { $0.day == nil })
   }

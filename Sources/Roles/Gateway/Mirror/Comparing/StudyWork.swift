@@ -71,9 +71,12 @@ struct StudyWork: Sendable {
   ///   what a list has.
   mutating func take(_ new: StudyContents, isConfirmed: (Int) -> Bool) {
     if states.isEmpty { hasWrongCounts = study.statedInstances.map { $0 != new.count } ?? false }
-    let counts = [study.fingerprint, study.statedSeries ?? 0, study.statedInstances ?? 0]
-    stamp = (counts + [new.series.mapValues(\.fingerprint).hashValue]).hashValue
     let old = exchange(&contents, with: new)
+    for (uid, series) in new.series where series.listedFingerprint == nil {
+      contents.series[uid]?.listedFingerprint = series.fingerprint
+    }
+    let counts = [study.fingerprint, study.statedSeries ?? 0, study.statedInstances ?? 0]
+    stamp = (counts + [contents.series.mapValues(\.listedFingerprint).hashValue]).hashValue
     var cleared = Set(
       (new.series.keys + [study.uid]).filter {
         doubt(about: $0)?.showsGrowth == true && isConfirmed(mark(ofMoving: $0))

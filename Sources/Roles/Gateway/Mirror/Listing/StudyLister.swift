@@ -14,8 +14,6 @@ struct ListingHabits: Sendable {
   var cancelsCutLists = false
   /// The most days for which a range is known to find its studies.
   var widestRange = Int.max
-  /// Whether it has listed a study without a Patient ID.
-  var hasNamelessStudies = false
   /// The ASCII characters that it has listed in each key, as bits.
   var characters: [TextKey: UInt128] = [:]
   /// Whether texts are divided only by these characters. That saves 80 questions for each division.
@@ -137,17 +135,13 @@ final class StudyLister {
   }
 
   /// Lists all studies by other keys than their date. Most archives find a study without a date
-  /// only in this way.
-  ///
-  /// - Parameter isThorough: whether to search by name even if each study so far has a Patient ID.
-  func sweep(isThorough: Bool) async throws {
+  /// only in this way. It uses two keys, because such a study may lack a Patient ID too.
+  func sweep() async throws {
     let undated = try await undatedByRange()
     var all = try await ask(PACSStudy.keys)
     guard mayBeCut(all) else { return }
     all.marks.formUnion(undated.marks)
-    let found = try await resolve(
-      all, PACSStudy.keys, by: Divider.texts + [.date],
-      twice: isThorough || habits.hasNamelessStudies)
+    let found = try await resolve(all, PACSStudy.keys, by: Divider.texts + [.date], twice: true)
     if !found.isWhole { gaps.insert(ListingGap(day: nil, text: cutText)) }
   }
 
@@ -203,7 +197,6 @@ final class StudyLister {
       answer.marks.insert(study.uid.hashValue)
       if answer.sample.count < Self.sampleSize { answer.sample.append(study) }
       if seen.insert(study.uid.hashValue).inserted { allowance += 20 }
-      if TextKey.patientID.value(of: study).isEmpty { habits.hasNamelessStudies = true }
       for key in TextKey.allCases {
         habits.characters[key, default: 0] |= key.value(of: study).utf8.reduce(0) { $0 | 1 << $1 }
       }
