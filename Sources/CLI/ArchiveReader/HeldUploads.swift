@@ -14,7 +14,8 @@ struct HeldUploads {
     var rows: [RowName: RowFact] = [:]
     /// The typed ones among `rows`, by their parents.
     var typedRows: [[UInt8]: [RowFact]] = [:]
-    var objects: [[UInt8]: Fact] = [:]
+    /// The first record of each object, in the order of their arrival. No site seals a later one.
+    var objects: [ObjectFact] = []
     var sharings: [[UInt8]: SharingFact] = [:]
     var pictures: [[UInt8]: [PictureIndex]] = [:]
   }
@@ -40,7 +41,7 @@ struct HeldUploads {
     var studies: [[UInt8]: Set<[UInt8]>] = [:]
     var files = 0
     // The latest copy of a file comes first, and so stays the visible one.
-    for fact in later.objects.values.sorted(by: { $0.position > $1.position }) {
+    for fact in later.objects.reversed() {
       guard let entry = try insert(fact, later), let series = entry.series,
         let study = try state.study(of: series, at: site)?.id
       else { continue }
@@ -49,6 +50,8 @@ struct HeldUploads {
         studies[hold, default: []].insert(study)
       }
     }
+    let found = later.objects.compactMap(\.record?.objectID)
+    for id in Set(held.keys).subtracting(found).inOrder { reportIncomplete(id) }
     for hold in holds {
       let missing = studies[hold.id, default: []].inOrder
       for fact in hold.extended(by: missing, at: site, keys: keys, findings) {
@@ -61,12 +64,16 @@ struct HeldUploads {
         + " correction of an earlier file counts as removed")
   }
 
+  private func reportIncomplete(_ object: [UInt8]) {
+    findings.report("site \(site): the later object \(object.shortID) is held, but is incomplete")
+  }
+
   // MARK: Reading
 
   /// Returns the later row of a fact, if the site has sealed it and it is newer than `known`.
   private func row(in fact: Fact, _ key: FactKey, after known: UInt32) -> RowFact? {
     guard key.scope == site, case .row(let stated) = fact.value, let row = stated.row,
-      row.version > known, (try? cipher.open(row)) != nil
+      row.name == RowName(key.rowKind, key.id), row.version > known, (try? cipher.open(row)) != nil
     else { return nil }
     return stated
   }
@@ -77,12 +84,12 @@ struct HeldUploads {
     // The ids and tokens that any later version of a row puts above a subject.
     var above: [[UInt8]: Set<[UInt8]>] = [:]
     try forEachFact { fact, key in
-      if case .object(let object) = fact.value, object.record?.site == site,
-        let id = ObjectID(key.id), try state.objectTable.entry(id) == nil
-      {
-        series[key.id] = object.seriesID
-      }
       guard case .row(let stated) = fact.value, let facts = stated.row?.facts else { return }
+      if key.rowKind == .object, let id = ObjectID(key.id), try state.objectTable.entry(id) == nil,
+        row(in: fact, key, after: 0) != nil
+      {
+        series[key.id] = facts.parent
+      }
       let isAlias = facts.effect == .attached && Subject(facts.parent)?.level == .patient
       let subject = isAlias ? facts.parent : key.id
       let names = isAlias ? facts.tokens : [facts.parent] + facts.consents
@@ -122,6 +129,7 @@ struct HeldUploads {
 
   private func read(_ objects: Set<[UInt8]>, below subjects: Set<[UInt8]>) throws -> Later {
     var later = Later()
+    var awaited = objects
     func takeRow(_ fact: Fact, _ key: FactKey, if isWanted: (RowFacts) -> Bool) {
       guard case .row(let stated) = fact.value, let sealed = stated.row,
         isWanted(sealed.facts ?? RowFacts()),
@@ -133,8 +141,10 @@ struct HeldUploads {
       takeRow(fact, key) { subjects.contains(key.id) || subjects.contains($0.parent) }
       guard objects.contains(key.id) else { return }
       switch fact.value {
-      case .object: later.objects[key.id] = fact
-      case .sharing(let sharing): later.sharings[key.id] = sharing
+      case .object(let object) where object.record?.objectID == key.id:
+        if awaited.remove(key.id) != nil { later.objects.append(object) }
+      case .sharing(let sharing) where later.sharings[key.id] == nil:
+        later.sharings[key.id] = sharing
       case .pictures(let stated): later.pictures[key.id] = stated.pictures.map(\.index)
       default: break
       }
@@ -155,9 +165,9 @@ struct HeldUploads {
 
   /// Adds an object with the rows that it needs. Returns nil if the state has all its files, or if
   /// a part is missing.
-  private func insert(_ fact: Fact, _ later: Later) throws -> ObjectEntry? {
-    guard case .object(var object) = fact.value, var record = object.record,
-      let id = ObjectID(record.objectID),
+  private func insert(_ object: ObjectFact, _ later: Later) throws -> ObjectEntry? {
+    guard var record = object.record, let id = ObjectID(record.objectID),
+      let own = later.rows[RowName(.object, id.bytes)], let sealed = own.row,
       try record.files.contains(where: {
         try $0.isKept && state.fileTable.copies(named: $0.fileID, at: site).isEmpty
       })
@@ -165,29 +175,30 @@ struct HeldUploads {
     func parent(_ kind: RowKind, _ id: [UInt8]) throws -> [UInt8]? {
       try (rows.present(RowName(kind, id)) ?? later.rows[RowName(kind, id)]?.row)?.facts?.parent
     }
+    let removed = Set(sealed.facts?.removed ?? [])
     // A site shows only one copy of an instance.
     let rivals = try record.files.filter { file in
-      try file.isVisible
+      try !removed.contains(file.number)
         && [file.fileID, file.instanceToken].contains { try state.fileTable.has($0, at: site) }
     }.map(\.number)
     let now = Runtime.clock.wallMilliseconds()
-    for at in record.files.indices where rivals.contains(record.files[at].number) {
+    let hidden = removed.union(rivals)
+    for at in record.files.indices where hidden.contains(record.files[at].number) {
       record.files[at].removedAtMilliseconds = now
     }
-    object.record = record
-    guard let own = later.rows[RowName(.object, id.bytes)], let sealed = own.row,
-      sealed.facts?.parent == object.seriesID, let sharing = later.sharings[id.bytes],
+    guard sealed.facts?.parent == object.seriesID, record.site == site,
+      let sharing = later.sharings[id.bytes],
       let study = try parent(.series, object.seriesID), let patient = try parent(.study, study),
       case let new = try [object.seriesID, study, patient].filter(isAbsent),
-      try state.insert(object, sharing, position: 0)
+      try state.insert(ObjectFact(record: record, seriesID: object.seriesID), sharing, position: 0)
     else {
-      findings.report("site \(site): the later object \(id.shortID) is held, but is incomplete")
+      reportIncomplete(id.bytes)
       return nil
     }
     try write(own)
     if !rivals.isEmpty {
       var row = try cipher.open(sealed).next(by: PlainRow.Command(.remove, by: "restore"))
-      row.facts.removed = Set(row.facts.removed + rivals).sorted()
+      row.facts.removed = hidden.sorted()
       try write(RowFact(row: cipher.commit(of: [row]).rows.first, writtenAtMilliseconds: now))
     }
     try writeRows(of: new + record.files.map(\.fileID), for: sealed, later)

@@ -37,7 +37,7 @@ import Testing
     let id = String(repeating: "ab", count: 16)
     try tables.addHold(row(RetentionTables.holdColumns, "\(id),claim 7,eva,1,4711,,"))
     #expect(
-      tables.imports.map(\.name) == [
+      (tables.holdImports + tables.ruleImports).map(\.name) == [
         "the legal hold abababababab of eva (claim 7)", "the rule 'all'", "the rule 'general'",
         "the rule 'short'",
       ])

@@ -145,6 +145,8 @@ import Testing
       hospital.archive(zip(all, "ABCDE").map { $0.with(.patientName, "\($1)") })
       _ = try await hospital.sync()
       #expect(hospital.state.stored.count == 5)
+      let limits = try await hospital.proof()["not_compared"]?.text
+      #expect(limits?.contains("those without Patient ID and name,") == true)
     }
   }
 

@@ -52,7 +52,7 @@ import Testing
     let first = try advance(2)
     let ids = DueList.text(ofStudiesIn: rules.contents.state.erasures)
     #expect(first.count == 1 && ids.count == 2 * 33)
-    for text in ["(10 files):\n  2 studies", sha256(ids).hex, "under a hold:\n  1 study\n"] {
+    for text in ["(10 files):\n  2 studies", sha256(ids).hex, "or a hold:\n  1 study\n"] {
       #expect(first.first?.contains(text) == true, "\(text)")
     }
     #expect(try [0, 0, 2].flatMap { try advance($0) }.isEmpty)

@@ -21,6 +21,8 @@ package struct RetentionTables {
     holdsByID = Dictionary(holds.map { ($0.id, CarriedHold(hold: $0)) }) { $1 }
   }
 
+  package var isEmpty: Bool { holdsByID.isEmpty && rules.isEmpty }
+
   package var holds: [CarriedHold] {
     holdsByID.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map(\.value)
   }
@@ -116,25 +118,25 @@ package struct RetentionTables {
     }
   }
 
-  /// The requests that import all holds and rules, each with its name for a message.
-  ///
-  /// Longer rules come first, so that an interrupted import makes nothing due too early.
-  package var imports: [(name: String, act: RetentionRequest.Act)] {
-    var acts: [(name: String, act: RetentionRequest.Act)] = []
-    for whole in holds {
-      for files in whole.studyFiles.isEmpty ? [[]] : whole.studyFiles.calls() {
+  /// A request to the owner, with its name for a message.
+  package typealias Import = (name: String, act: RetentionRequest.Act)
+
+  package var holdImports: [Import] {
+    holds.flatMap { whole in
+      (whole.studyFiles.isEmpty ? [[]] : whole.studyFiles.calls()).map { files -> Import in
         let part = CarriedHold(
           hold: whole.hold, patientFiles: whole.patientFiles, studyFiles: files)
-        acts.append(("the \(whole.hold?.text ?? "hold")", .importHold(part)))
+        return ("the \(whole.hold?.text ?? "hold")", .importHold(part))
       }
     }
+  }
+
+  /// Longer rules come first, so that an interrupted import makes little due too early.
+  package var ruleImports: [Import] {
     func years(_ rule: RetentionRule) -> UInt32 {
       rule.years == 0 ? .max : max(rule.years, rule.untilAge)
     }
-    for rule in rules.sorted(by: { years($0) > years($1) }) {
-      acts.append(("the rule '\(rule.name)'", .importRule(rule)))
-    }
-    return acts
+    return rules.sorted { years($0) > years($1) }.map { ("the rule '\($0.name)'", .importRule($0)) }
   }
 }
 

@@ -41,7 +41,7 @@ struct ImportCommand: ClusterCommand {
     let export = try SiteExport(folder: folder, site: cluster.person.site)
     for remark in export.remarks { output.remark(remark) }
     try cluster.require(.uploader)
-    if !export.lists.isEmpty || !export.keptOut.isEmpty || !export.retention.imports.isEmpty {
+    if !export.lists.isEmpty || !export.keptOut.isEmpty || !export.retention.isEmpty {
       try cluster.require(.admin)
     }
     for role in export.findings.isEmpty ? [] : [Role.reader, .admin] { try cluster.require(role) }
@@ -84,16 +84,17 @@ struct ImportCommand: ClusterCommand {
     report.print(as: cluster.command, to: output)
     // An objection by a file is for its patient, so the studies must have theirs first.
     problems += try await place(export.patients, of: outcomes, at: owner)
+    for hold in export.retention.holdImports { problems += try await send(hold, to: owner) }
     problems += try await withhold(export.withheldDigests.map { .fileDigest($0) }, at: owner)
     guard report.notTried == 0 else { return .someFailed }
-    let earlier = problems.count
     // A study must have joined its patient before that patient gets labels.
     for namesPatient in [true, false] {
       let rows = export.labels.filter { ($0.labels[Label.patient] != nil) == namesPatient }
       let results = try await Labeller(owner).apply(rows)
       problems += zip(rows, results).compactMap { $1.failure(of: $0) }
     }
-    problems += await keep(export.retention, hasLabels: problems.count == earlier, at: owner)
+    let isWhole = problems.isEmpty && report.allStored
+    problems += try await setRules(of: export.retention, isWhole: isWhole, at: owner)
     problems += try await add(export.lists, of: outcomes, to: cluster)
     problems += try await save(export.findings, at: cluster)
     self.report(export, problems, as: cluster.command, output)
@@ -132,30 +133,38 @@ struct ImportCommand: ClusterCommand {
     }
   }
 
-  /// Places the holds, and then sets the rules. After any failure it sets no further rule,
-  /// because studies would be due too early.
+  /// Sets the rules, and stops at the first one that fails.
   ///
-  /// - Parameter hasLabels: whether all labels are imported. A rule may keep by a label.
-  private func keep(_ tables: RetentionTables, hasLabels: Bool, at owner: Site) async
+  /// - Parameter isWhole: whether all files, patients, labels and holds are imported. Without one
+  ///   of them a study may be due too early.
+  private func setRules(of tables: RetentionTables, isWhole: Bool, at owner: Site) async throws
     -> [CommandFailure]
   {
-    var failures: [CommandFailure] = []
-    for (name, act) in tables.imports {
-      if case .importRule = act, !failures.isEmpty || !hasLabels {
-        return failures + [
-          CommandFailure(.someFailed, "rules of retention wait for a repeated import")
-        ]
-      }
-      do {
-        if let failure = try await owner.retention(act).outcomes.first?.failure {
-          throw failure.error
-        }
-      } catch {
-        failures.append(CommandFailure(error, during: printable("importing \(name)")))
-        if failures.last?.isUnanswered == true { break }
-      }
+    guard isWhole || tables.rules.isEmpty else {
+      return [
+        CommandFailure(
+          .someFailed, "the rules of retention are not set, because something else is missing",
+          advice: "repeat the import, or let officers set those of \(RetentionTables.ruleFile)")
+      ]
     }
-    return failures
+    for rule in tables.ruleImports {
+      if case let failures = try await send(rule, to: owner), !failures.isEmpty { return failures }
+    }
+    return []
+  }
+
+  private func send(_ request: RetentionTables.Import, to owner: Site) async throws
+    -> [CommandFailure]
+  {
+    let action = printable("importing \(request.name)")
+    do {
+      return try await owner.retention(request.act).outcomes.compactMap(\.failure)
+        .map { CommandFailure($0.error, during: action) }
+    } catch {
+      let failure = CommandFailure(error, during: action)
+      if failure.isUnanswered { throw failure }
+      return [failure]
+    }
   }
 
   private func withhold(_ names: [SubjectTarget.Name], at owner: Site) async throws

@@ -172,6 +172,11 @@ struct RetentionCommand: ClusterCommand {
       TrustMethods.listDecisions, Empty(), during: "listing the decisions"
     ).first { $0.dueDigest.map(code.matches) == true && $0.erasure?.site == cluster.person.site }
     let list = try await DueStudies(listedAs: code, in: open, at: cluster)
+    guard list.orders.count == 1 || receipt.receipt != nil else {
+      throw CommandFailure(
+        .usage, "nothing was erased: the cluster does not keep the ids of so long a list",
+        advice: "save them with --receipt FILE")
+    }
     RetentionSheet(output: output).printErasure(of: list)
     try confirmation.ask("order this erasure", output)
     // A rule or a label may have changed while the question waited.

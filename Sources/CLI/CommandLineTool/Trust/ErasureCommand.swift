@@ -213,7 +213,7 @@ struct ReceiptOptions: ParsableArguments, Sendable {
     output.print(
       "Signed by the authority \(sha256(signed.authority).hex.prefix(16)); the signature is valid.")
     if let receipt {
-      for (suffix, bytes) in try await attachments(of: erasure, calls) + [
+      for (suffix, bytes) in try await attachments(of: erasure, calls, output) + [
         (".sig", signed.signature), (".pem", Array((authority.pem + "\n").utf8)),
         ("", Array(signed.text.utf8)),
       ] {
@@ -225,14 +225,18 @@ struct ReceiptOptions: ParsableArguments, Sendable {
 
   /// Returns the files with the studies and the orders of a long list, by their suffixes. The
   /// cluster keeps them until the erasure is finished.
-  private func attachments(of erasure: Erasure, _ calls: TrustCalls) async throws
+  private func attachments(of erasure: Erasure, _ calls: TrustCalls, _ output: Output) async throws
     -> [(String, [UInt8])]
   {
     guard let part = erasure.order?.part else { return [] }
     let parts = try await calls.list(
       TrustMethods.listErasures, ListErasuresRequest(number: part.lastNumber, asParts: true),
       during: "listing the erased studies")
-    guard parts.count == part.orders else { return [] }
+    guard parts.count == part.orders else {
+      output.remark(
+        "the ids are no longer kept; they are beside the first receipt, and in the audit")
+      return []
+    }
     let orders = parts.filter { !$0.isVoid }.compactMap(\.order).map(SavedReceipt.section)
     return [
       (".studies", DueList.text(ofStudiesIn: parts)), (".orders", Array(orders.joined().utf8)),

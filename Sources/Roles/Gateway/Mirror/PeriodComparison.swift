@@ -31,7 +31,7 @@ struct PeriodComparison: Sendable {
   func run(_ send: Send) async throws {
     var proof = proof
     do {
-      let (limit, time) = try await compare(send) { outcomes, gaps in
+      let (habits, time) = try await compare(send) { outcomes, gaps in
         proof?.add(outcomes, gaps)
         let lists = gaps.map {
           ComparedStudy(
@@ -48,7 +48,8 @@ struct PeriodComparison: Sendable {
           try await send(ComparePacsReply(instanceUids: some))
         }
       }
-      proof?.listLimit = limit
+      proof?.listLimit = habits.limit
+      proof?.sweptKeys = habits.sweptKeys
       proof?.listedAgainAt = time
     } catch {
       let cause = remote.describe(error)
@@ -60,11 +61,10 @@ struct PeriodComparison: Sendable {
     await remote.context.record("signed proof", proof.summary)
   }
 
-  /// Returns the length at which the PACS cuts its lists, if it has, and a time after which all was
-  /// listed.
+  /// Returns how the PACS cuts its lists, and a time after which all was listed.
   private func compare(
     _ send: Send, _ report: ([StudyOutcome], [ListingGap]) async throws -> Void
-  ) async throws -> (limit: Int?, listedAgainAt: Timestamp) {
+  ) async throws -> (habits: ListingHabits, listedAgainAt: Timestamp) {
     var comparison = Comparison(remote)
     comparison.fetches = request.kind == .fetch
     comparison.trustsMemory = request.kind != .fetch
@@ -116,6 +116,6 @@ struct PeriodComparison: Sendable {
       }
       try await compare(listing, with: comparison)
     }
-    return (comparison.habits.limit, time)
+    return (comparison.habits, time)
   }
 }

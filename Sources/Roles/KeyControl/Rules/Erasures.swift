@@ -78,7 +78,7 @@ extension KeyStoreContents {
 
   private func checkLifting(by request: ErasureOrder) throws(RPCError) {
     if request.lifts == ErasureOrder.imported, !request.liftsWhole { return }
-    let found = state.erasures.lasting.first { $0.order?.number == request.lifts }
+    let found = state.erasures.lasting.first { $0.shownNumber == request.lifts }
     guard let found, found.order?.site == request.site, found.order?.lifts == 0 else {
       throw RPCError(.notFound, "the site \(request.site) has no erasure \(request.lifts) in force")
     }
@@ -171,6 +171,8 @@ extension KeyStoreContents {
     var erasure = state.erasures[place]
     if new.isRefused {
       state.erasures[place] = erasure.voided
+      // No limit counts a void order, which stays as long as its list.
+      if erasure.order?.part != nil { state.erasures[place].order?.subjectIDs = [] }
       return
     }
     if erasure.stage == .waiting, erasure.outcome?.generation != new.generation {

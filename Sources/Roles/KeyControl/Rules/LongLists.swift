@@ -74,7 +74,9 @@ extension KeyStoreContents {
       let number = parts.last?.order?.number
       guard let place = state.erasures.lastIndex(where: { $0.order?.number == number }),
         case let former = state.erasures[place].listOutcome?.stage,
-        case let stage = whole.stageOfReceipt, stage != former
+        case let stage = whole.stageOfReceipt, stage != former,
+        // The other orders of a finished list are gone, so no later receipt could count them.
+        former != .finished
       else { continue }
       // Without a stage, a restore has restarted an order, and the former receipt no longer holds.
       state.erasures[place].listOutcome = stage == nil ? nil : whole.outcome
@@ -137,6 +139,9 @@ extension Erasure {
   fileprivate var stageOfReceipt: ErasureStage? {
     [.hiding, .purging].contains(stage) ? nil : stage == .finished ? .finished : .deleting
   }
+
+  /// The number under which people see this erasure, or its long list.
+  var shownNumber: UInt64 { order?.part?.lastNumber ?? order?.number ?? 0 }
 
   /// Whether a later order of the same long list stands for this one.
   var isEarlierPart: Bool { order?.part.map { $0.lastNumber != order?.number } == true }

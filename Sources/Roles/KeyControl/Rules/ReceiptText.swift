@@ -35,7 +35,7 @@ struct ReceiptText {
     add("Erased, with removed and replaced copies (\(count)):", erased)
     if outcome.sparedStudies > 0 {
       add(
-        "NOT erased, because a study of the same order had changed or was under a hold:",
+        "NOT erased, because their order was void, as after a change or a hold:",
         [SubjectLevel.study.text(count: outcome.sparedStudies)])
     }
     if order.unknownShadows { add("Deleted:", ["all shadows that no object has"]) }

@@ -42,7 +42,7 @@ extension KeyControlService {
       throw RPCError(.standbyBehind, "only a standby answers, and it lacks the erasure \(number)")
     }
     let found = contents.state.erasures.filter {
-      [0, $0.order?.part?.lastNumber ?? $0.order?.number].contains(number)
+      [0, $0.shownNumber].contains(number)
         && [Identity.mainSite, $0.order?.site].contains(caller.site)
     }
     // Restored masters ask which erasures they lack.
@@ -76,16 +76,15 @@ extension KeyControlService {
       }
       return ProgressReply(nodes: nodes, highestLevel: ClusterLevel.highest)
     }
-    var erasures = contents.state.erasures.filter { $0.stage != .finished && !$0.isEarlierPart }
-      .compactMap(\.order)
+    var erasures = contents.state.erasures.filter { $0.stage != .finished }
     if Set(caller.roles).isDisjoint(with: [.operator, .officer, .auditor]) {
       reply = ProgressReply(nodes: reply.nodes.filter { Identity.site(of: $0.node) == caller.site })
-      erasures.removeAll { $0.site != caller.site }
+      erasures.removeAll { $0.order?.site != caller.site }
     }
     reply.highestLevel = ClusterLevel.highest
     reply.holding = reports.holding(contents)
     if audit.holdsExpiry { reply.holding.append(configuration.common.node) }
-    if !reply.holding.isEmpty { reply.delayedErasures = erasures.map(\.number) }
+    if !reply.holding.isEmpty { reply.delayedErasures = Set(erasures.map(\.shownNumber)).sorted() }
     return reply
   }
 
@@ -238,8 +237,13 @@ extension KeyControlService {
     let state = store.contents.state
     let list = try LongListRequest(requests, of: context.identity, format: state.format)
     if let same = list.runningOrder(among: state.erasures) { return same }
-    return try await decide(Proposal(statement: list.statement, site: list.site), context) {
+    let last = try await decide(Proposal(statement: list.statement, site: list.site), context) {
       try $0.order(list, $1, at: $2)
     }
+    for order in list.orders {
+      context.audit(files: order.subjectIDs)
+      try await context.commitAudit()
+    }
+    return last
   }
 }

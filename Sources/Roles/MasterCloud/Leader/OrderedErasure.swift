@@ -114,6 +114,10 @@ struct OrderedErasure: Sendable {
     guard slave.reachable else { throw RPCError(.unavailable, "\(slave.node) does not answer") }
     let found = try await reconciler.run(slave.node) { names in
       try await log.readBarrier()
+      // A hold may have come while this slave was away.
+      guard try await state.read({ try $0.heldSites() }).isEmpty else {
+        throw RPCError(.underHold, "a site has a legal hold")
+      }
       _ = try await reconciler.slaves.channel(to: slave.node).unary(
         SlaveCloudMethods.deleteShadows, ShadowNames(names: names),
         CallOptions(timeout: .seconds(30)))

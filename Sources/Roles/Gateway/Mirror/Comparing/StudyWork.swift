@@ -73,9 +73,12 @@ struct StudyWork: Sendable {
     if states.isEmpty { hasWrongCounts = study.statedInstances.map { $0 != new.count } ?? false }
     let old = exchange(&contents, with: new)
     for (uid, series) in new.series where series.listedFingerprint == nil {
-      contents.series[uid]?.listedFingerprint = series.fingerprint
+      contents.series[uid]?.listedFingerprint =
+        [series.fingerprint, series.stated, series.doubt?.text.hashValue].hashValue
     }
-    let counts = [study.fingerprint, study.statedSeries ?? 0, study.statedInstances ?? 0]
+    let counts = [
+      study.fingerprint, study.statedSeries, study.statedInstances, new.doubt?.text.hashValue,
+    ]
     stamp = (counts + [contents.series.mapValues(\.listedFingerprint).hashValue]).hashValue
     var cleared = Set(
       (new.series.keys + [study.uid]).filter {

@@ -21,7 +21,7 @@ struct StudyContents: Sendable {
     /// The listed Instance Numbers, by the UIDs of their instances.
     var numbers: [String: Int] = [:]
     var doubt: Doubt?
-    /// The `fingerprint` before a move has added instances, or nil if it is not taken yet.
+    /// A number for all of the above before any move, or nil if it is not taken yet.
     var listedFingerprint: Int?
 
     /// A number that changes with the listed instances and values, within this process.

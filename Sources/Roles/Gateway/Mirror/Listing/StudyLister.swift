@@ -14,6 +14,8 @@ struct ListingHabits: Sendable {
   var cancelsCutLists = false
   /// The most days for which a range is known to find its studies.
   var widestRange = Int.max
+  /// The keys by which it was last searched for studies without a date.
+  var sweptKeys: [TextKey] = []
   /// The ASCII characters that it has listed in each key, as bits.
   var characters: [TextKey: UInt128] = [:]
   /// Whether texts are divided only by these characters. That saves 80 questions for each division.
@@ -52,6 +54,8 @@ final class StudyLister {
     var marks: Set<Int> = []
     /// Whether no part is left that may be cut.
     var isWhole = true
+    /// The keys that have divided the question itself without a cut part.
+    var keys: [TextKey] = []
 
     mutating func add(_ part: Found) {
       marks.formUnion(part.marks)
@@ -142,6 +146,7 @@ final class StudyLister {
     guard mayBeCut(all) else { return }
     all.marks.formUnion(undated.marks)
     let found = try await resolve(all, PACSStudy.keys, by: Divider.texts + [.date], twice: true)
+    habits.sweptKeys = found.keys
     if !found.isWhole { gaps.insert(ListingGap(day: nil, text: cutText)) }
   }
 
@@ -240,9 +245,9 @@ final class StudyLister {
     var known = answer.marks
     var confirmed: Set<Int> = []
     var divisions = 0
+    var texts: [TextKey] = []
     var isCut = answer.failure != nil || habits.isLongestALimit
     for (index, divider) in dividers.enumerated() {
-      if divider == .date, divisions > 0, known.count == confirmed.count { break }
       let part = try await divide(answer, keys, by: divider, Array(dividers[(index + 1)...]))
       known.formUnion(part.marks)
       if known.count > answer.count, answer.count == habits.longest {
@@ -254,10 +259,13 @@ final class StudyLister {
       guard part.isWhole, !part.marks.isEmpty, !mayHide else { continue }
       confirmed.formUnion(part.marks)
       divisions += 1
+      if case .text(let key) = divider { texts.append(key) }
       if known.count == confirmed.count, divisions > 1 || !twice || !isCut { break }
     }
     let isShort = !isCut && answer.count < Self.shortestLimit
-    return Found(marks: known, isWhole: divisions > 0 && known.count == confirmed.count || isShort)
+    return Found(
+      marks: known, isWhole: divisions > 0 && known.count == confirmed.count || isShort, keys: texts
+    )
   }
 
   private func divide(_ answer: Answer, _ keys: DataSet, by divider: Divider, _ rest: [Divider])

@@ -13,6 +13,14 @@ enum TextKey: CaseIterable {
     }
   }
 
+  var name: String {
+    switch self {
+    case .patientID: "Patient ID"
+    case .patientName: "name"
+    case .accession: "accession number"
+    }
+  }
+
   func value(of study: PACSStudy) -> String {
     switch self {
     case .patientID: study.listed.patient?.id ?? ""

@@ -61,6 +61,8 @@ struct Proof: Sendable {
   var interruption: String?
   /// The length at which the PACS has cut its lists of studies, or nil if it has not.
   var listLimit: Int?
+  /// The keys by which it was then searched for studies without a date.
+  var sweptKeys: [TextKey] = []
   /// The time after which each study was listed, or nil if the comparison has ended early.
   var listedAgainAt: Timestamp?
   private(set) var objectsByCause: [Difference.Cause: Int] = [:]
@@ -142,11 +144,11 @@ struct Proof: Sendable {
       "what the PACS does not show to this gateway",
       "what the PACS has got or changed after \(timeText(listedAgainAt ?? beganAt))",
     ]
-    if let listLimit, !request.withoutUndated {
+    if let listLimit, !sweptKeys.isEmpty {
       items.append(
         "undated studies that no question finds, because the PACS lists only \(listLimit) at once:"
-          + " those without Patient ID and name, and those without an accession number whose"
-          + " patient has more studies than that")
+          + " those without \(sweptKeys.map(\.name).joined(separator: " and ")), and those with"
+          + " further empty values among more than \(listLimit) of one patient")
     }
     if objectsByCause[.listedDifferently] != nil {
       items.append("the PACS's files of a series that it lists differently, except for one")
