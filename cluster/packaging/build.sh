@@ -173,7 +173,7 @@ install_text_detector() {
   [ "$option" != --for-release ]
 }
 
-# Its download is five times that of the other models, so only a release waits for it.
+# Its download is ten times that of the other models, so only a release waits for it.
 install_sentence_model() {
   local file=${XDG_CACHE_HOME:-$HOME/.cache}/sfmedir/sentences.safetensors
   if [ -e "$file" ]; then

@@ -6,6 +6,8 @@ import DeepHash
 /// Turns texts into vectors that are similar if the texts mean the same.
 public protocol SentenceEmbedder: Sendable {
   var name: String { get }
+  /// The cosine from which two texts count as related.
+  var leastSimilarity: Float { get }
   /// Returns a vector for each text. Blocks for some milliseconds for each.
   func vectors(of texts: [String]) -> [SentenceVector]
 }
@@ -13,7 +15,9 @@ public protocol SentenceEmbedder: Sendable {
 /// A pretrained Sentence-BERT (Reimers and Gurevych, 2019). SentencePiece divides the texts, and
 /// OpenBLAS computes the layers (docs/design/meaning.md). Any number of threads can share a model.
 public final class SentenceModel: SentenceEmbedder, @unchecked Sendable {
-  public let name: String
+  public var name: String { settings.name }
+  public var leastSimilarity: Float { settings.leastSimilarity }
+  private let settings: SentenceModelFile.Settings
   private let tokenizer: OpaquePointer
   private let tokens: [UInt8]
   private let tokenScales: [Float]
@@ -21,7 +25,6 @@ public final class SentenceModel: SentenceEmbedder, @unchecked Sendable {
   private let positions: [Float]
   private let firstNorm: Norm
   private let layers: [Layer]
-  private let heads: Int
   private var width: Int { firstNorm.weight.count }
 
   /// The most tokens of a text, as in the model's training.
@@ -45,18 +48,22 @@ public final class SentenceModel: SentenceEmbedder, @unchecked Sendable {
   public init(file: [UInt8]) throws {
     let source = try Safetensors(bytes: file)
     let table = "embeddings.position_embeddings.weight"
-    guard let name = source.metadata[SentenceModelFile.nameField],
-      let heads = source.metadata[SentenceModelFile.headsField].flatMap({ Int($0) }), heads > 0,
+    guard let settings = SentenceModelFile.Settings(metadata: source.metadata),
       let shape = source.entry(named: table)?.shape, shape.count == 2,
-      shape[0] >= Self.maximumTokens, case let width = shape[1], width > 0, width % heads == 0
+      shape[0] >= settings.firstPosition + Self.maximumTokens, case let width = shape[1],
+      width > 0, width % settings.heads == 0,
+      case let type = try source.values("embeddings.token_type_embeddings.weight"),
+      type.count >= width
     else { throw SentenceModelError(description: "it is another kind of file") }
-    self.name = name
-    self.heads = heads
-    let type = try source.values("embeddings.token_type_embeddings.weight", count: 2 * width)
-    positions = try source.values(table).enumerated().map { $1 + type[$0 % width] }
-    firstNorm = try Norm("embeddings.LayerNorm", in: source, width: width)
+    self.settings = settings
+    let epsilon = settings.epsilon
+    positions = try source.values(table).dropFirst(settings.firstPosition * width).enumerated()
+      .map { $1 + type[$0 % width] }
+    firstNorm = try Norm("embeddings.LayerNorm", in: source, width: width, epsilon: epsilon)
     let count = source.entries.count { $0.name.hasSuffix(".attention.self.query.bias") }
-    layers = try (0..<count).map { try Layer("encoder.layer.\($0).", in: source, width: width) }
+    layers = try (0..<count).map {
+      try Layer("encoder.layer.\($0).", in: source, width: width, epsilon: epsilon)
+    }
     let tokens = Array(try source.bytes(named: SentenceModelFile.tokens))
     let scales = try source.values(SentenceModelFile.tokenScales, count: tokens.count / width)
     self.tokens = tokens
@@ -88,7 +95,7 @@ public final class SentenceModel: SentenceEmbedder, @unchecked Sendable {
       }
     }
     rows = firstNorm(rows)
-    for layer in layers { rows = layer(rows, texts: spans, heads: heads) }
+    for layer in layers { rows = layer(rows, texts: spans, heads: settings.heads) }
     return spans.map { span in
       var sum = [Float](repeating: 0, count: width)
       for row in span {
@@ -116,15 +123,16 @@ private struct Layer {
   let contract: Dense
   let lastNorm: Norm
 
-  init(_ prefix: String, in file: Safetensors, width: Int) throws {
+  init(_ prefix: String, in file: Safetensors, width: Int, epsilon: Float) throws {
     let parts = ["query", "key", "value"].map { "\(prefix)attention.self.\($0)" }
     qkv = try Dense(parts, in: file, inputs: width, outputs: width)
     mix = try Dense([prefix + "attention.output.dense"], in: file, inputs: width, outputs: width)
-    mixNorm = try Norm(prefix + "attention.output.LayerNorm", in: file, width: width)
+    mixNorm = try Norm(
+      prefix + "attention.output.LayerNorm", in: file, width: width, epsilon: epsilon)
     let hidden = 4 * width
     expand = try Dense([prefix + "intermediate.dense"], in: file, inputs: width, outputs: hidden)
     contract = try Dense([prefix + "output.dense"], in: file, inputs: hidden, outputs: width)
-    lastNorm = try Norm(prefix + "output.LayerNorm", in: file, width: width)
+    lastNorm = try Norm(prefix + "output.LayerNorm", in: file, width: width, epsilon: epsilon)
   }
 
   /// - Parameter texts: the rows of each text. A token attends only to those of its own text.
@@ -173,10 +181,10 @@ private struct Dense {
 private struct Norm {
   let weight: [Float]
   let bias: [Float]
+  let epsilon: Float
 
-  private static let epsilon: Float = 1e-12
-
-  init(_ name: String, in file: Safetensors, width: Int) throws {
+  init(_ name: String, in file: Safetensors, width: Int, epsilon: Float) throws {
+    self.epsilon = epsilon
     weight = try file.values(name + ".weight", count: width)
     bias = try file.values(name + ".bias", count: width)
   }
@@ -186,7 +194,7 @@ private struct Norm {
     var scales = [Float](repeating: 0, count: count)
     var standardized = rows
     var out = rows
-    sfmedir_standardize_rows(rows, Self.epsilon, &standardized, &scales, count, weight.count)
+    sfmedir_standardize_rows(rows, epsilon, &standardized, &scales, count, weight.count)
     sfmedir_scale_and_shift_rows(standardized, weight, bias, &out, count, weight.count)
     return out
   }

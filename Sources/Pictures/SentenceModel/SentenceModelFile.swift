@@ -11,13 +11,52 @@ public struct SentenceModelError: Error, CustomStringConvertible {
 public enum SentenceModelFile {
   public static let maximumBytes = 512 << 20
 
+  /// What the weights of a model do not say. The file has it as metadata.
+  public struct Settings: Sendable {
+    public let name: String
+    let heads: Int
+    /// The position of a text's first token: 0 in BERT, and 2 in RoBERTa.
+    let firstPosition: Int
+    /// The number that each normalisation adds to the variance.
+    let epsilon: Float
+    let leastSimilarity: Float
+
+    public init(
+      name: String, heads: Int, firstPosition: Int = 0, epsilon: Float = 1e-12,
+      leastSimilarity: Float = 0.5
+    ) {
+      self.name = name
+      self.heads = heads
+      self.firstPosition = firstPosition
+      self.epsilon = epsilon
+      self.leastSimilarity = leastSimilarity
+    }
+
+    init?(metadata: [String: String]) {
+      guard let name = metadata["sentence_model"],
+        let heads = Int(metadata["heads"] ?? ""), heads > 0,
+        let first = UInt8(metadata["first_position"] ?? ""),
+        let epsilon = Float(metadata["epsilon"] ?? ""), epsilon > 0,
+        let least = Float(metadata["least_similarity"] ?? ""), (0...1).contains(least)
+      else { return nil }
+      self.init(
+        name: name, heads: heads, firstPosition: Int(first), epsilon: epsilon,
+        leastSimilarity: least)
+    }
+
+    var metadata: [String: String] {
+      [
+        "sentence_model": name, "heads": "\(heads)", "first_position": "\(firstPosition)",
+        "epsilon": "\(epsilon)", "least_similarity": "\(leastSimilarity)",
+      ]
+    }
+  }
+
   /// Returns the path of the model that belongs to an encoder, whose own file may be missing.
   public static func path(beside encoderPath: String) -> String {
     "\(encoderPath.parentFolder)/sentences.safetensors"
   }
 
-  static let nameField = "sentence_model"
-  static let headsField = "heads"
   static let tokenizer = "tokenizer"
   /// The vectors of all tokens as signed bytes, and the factor for each vector.
   static let tokens = "tokens"
@@ -29,12 +68,11 @@ public enum SentenceModelFile {
   /// - Parameters:
   ///   - weights: the content of `model.safetensors`.
   ///   - tokenizer: the content of `sentencepiece.bpe.model`.
-  ///   - heads: the number of attention heads.
-  public static func converted(name: String, weights: [UInt8], tokenizer: [UInt8], heads: Int)
+  public static func converted(weights: [UInt8], tokenizer: [UInt8], _ settings: Settings)
     throws -> [UInt8]
   {
     let source = try Safetensors(bytes: weights)
-    var writer = SafetensorsWriter(metadata: [nameField: name, headsField: "\(heads)"])
+    var writer = SafetensorsWriter(metadata: settings.metadata)
     let table = "embeddings.word_embeddings.weight"
     for entry in source.entries where entry.dataType == .float32 {
       guard entry.name != table, !entry.name.hasPrefix("pooler.") else { continue }

@@ -19,12 +19,14 @@ import Testing
     }
   }
 
-  private static func file(tokenizer: [UInt8] = tokenizer, without missing: String = "") throws
+  private static func file(
+    tokenizer: [UInt8] = tokenizer, without missing: String = "", firstPosition: Int = 0
+  ) throws
     -> [UInt8]
   {
     var shapes = [
       "embeddings.word_embeddings.weight": [9, width],
-      "embeddings.position_embeddings.weight": [128, width],
+      "embeddings.position_embeddings.weight": [130, width],
       "embeddings.token_type_embeddings.weight": [2, width],
     ]
     let layer = "encoder.layer.0."
@@ -50,7 +52,8 @@ import Testing
       writer.add(Tensor(shape: shape, elements: values), named: name)
     }
     return try SentenceModelFile.converted(
-      name: "tiny", weights: writer.encoded(), tokenizer: tokenizer, heads: 2)
+      weights: writer.encoded(), tokenizer: tokenizer,
+      .init(name: "tiny", heads: 2, firstPosition: firstPosition))
   }
 
   @Test func aTextHasTheSameVectorInAnyCompany() throws {
@@ -61,6 +64,14 @@ import Testing
       #expect(model.vectors(of: [text])[0].similarity(to: vector) > 0.9999)
     }
     #expect(together[0].similarity(to: together[1]) < 0.999)
+  }
+
+  @Test func positionsBeginWhereTheFileSays() throws {
+    let vectors = try [0, 2].map {
+      try SentenceModel(file: Self.file(firstPosition: $0)).vectors(of: ["left lung"])[0]
+    }
+    #expect(vectors[0].similarity(to: vectors[1]) < 0.999)
+    #expect(throws: (any Error).self) { try SentenceModel(file: Self.file(firstPosition: 3)) }
   }
 
   private static let realModel = ProcessInfo.processInfo.environment["SFMEDIR_SENTENCE_MODEL"]

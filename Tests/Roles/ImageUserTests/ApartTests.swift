@@ -11,6 +11,7 @@ import Testing
 /// A sentence model that knows two meanings, and remembers what it was given.
 private final class TwoMeanings: SentenceEmbedder {
   let name = "two meanings"
+  let leastSimilarity: Float = 0.5
   let texts = Locked<[String]>([])
 
   func vectors(of texts: [String]) -> [SentenceVector] {

@@ -32,7 +32,7 @@ struct ModelFetchCommand: ToolCommand {
       configuration of owners (docs/design/pixels.md).
 
       With --sentences it gets the multilingual model that finds other wording in reports, from \
-      the hub (480 MB) or a folder. Users read it from the folder of their encoder \
+      the hub (1.1 GB) or a folder. Users read it from the folder of their encoder \
       (docs/design/meaning.md).
 
       EXAMPLE
@@ -141,8 +141,8 @@ struct ModelFetchCommand: ToolCommand {
 
   private func fetchSentenceModel(_ output: Output) async throws -> ExitStatus {
     let path = out ?? SentenceModelSource.cachedPath
-    let name = SentenceModelSource.standardName
-    let size = try await SentenceModelSource.fetch(source ?? name, to: path, output)
+    let (name, size) = try await SentenceModelSource.fetch(
+      source ?? SentenceModelSource.standardName, to: path, output)
     output.emit([
       "type": "sentence_model", "path": .string(path), "name": .string(name),
       "size_bytes": JSONValue(size),

@@ -46,8 +46,6 @@ actor MeaningIndex {
   /// The number of scans that have begun, and that of the one which `reports` shows.
   private var scans = (begun: 0, applied: 0)
 
-  /// The least similarity of a related clause. It was chosen on the train part of the reports.
-  private static let leastSimilarity: Float = 0.5
   private static let maximumSeries = 200_000
   private static let maximumClauses = 250_000
   /// The most clauses of the reports of one series.
@@ -171,7 +169,7 @@ actor MeaningIndex {
     let (measures, proposals) = await blocking { [model, clauses, candidates] in
       let keys = Set(candidates.lazy.flatMap(\.keys))
       let measures = query.findings.map {
-        Measure(of: $0, vectors: model.vectors(of: $0.wordings.map(\.text)), among: keys, clauses)
+        Measure(of: $0, by: model, among: keys, clauses)
       }
       return (measures, Self.ranked(candidates, by: measures))
     }
@@ -226,12 +224,12 @@ actor MeaningIndex {
     /// words of reports into a search in lay words.
     private static let examples = 3
 
-    /// - Parameter vectors: one for each wording of the finding.
     init(
-      of finding: MeaningQuery.Finding, vectors: [SentenceVector], among keys: Set<Key>,
+      of finding: MeaningQuery.Finding, by model: any SentenceEmbedder, among keys: Set<Key>,
       _ clauses: [Key: Clause]
     ) {
       matches = finding.matches
+      let vectors = model.vectors(of: finding.wordings.map(\.text))
       var related: [(key: Key, vector: SentenceVector, similarity: Float)] = []
       for key in keys {
         guard let clause = clauses[key] else { continue }
@@ -240,7 +238,7 @@ actor MeaningIndex {
         where !wording.sides.contradicts(clause.sides) {
           best = max(best, vector.similarity(to: clause.vector))
         }
-        if best >= leastSimilarity { related.append((key, clause.vector, best)) }
+        if best >= model.leastSimilarity { related.append((key, clause.vector, best)) }
       }
       related.sort { ($0.similarity, $0.key) > ($1.similarity, $1.key) }
       let examples = related.prefix(Self.examples).map(\.vector)
