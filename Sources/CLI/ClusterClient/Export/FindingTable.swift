@@ -14,12 +14,7 @@ package enum FindingTable {
   package static func write(_ findings: [FindingDefinition], to folder: String) throws {
     let rows = findings.filter(\.source.isEmpty).sorted { $0.name < $1.name }
       .map { [$0.name, $0.words, $0.isOff ? "" : $0.author] }
-    let path = "\(folder)/\(fileName)"
-    if !rows.isEmpty {
-      try Runtime.disk.write(SiteTables.text(of: [columns] + rows), to: path)
-    } else if Runtime.disk.exists(path) {
-      try Runtime.disk.remove(path)
-    }
+    try SiteTables.write(rows, columns, to: "\(folder)/\(fileName)")
   }
 
   static func finding(in row: SiteExport.Row) -> FindingDefinition {

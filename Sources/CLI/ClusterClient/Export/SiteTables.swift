@@ -20,6 +20,7 @@ package struct SiteTables {
   package var keptOut: [KeptOut] = []
   /// The site's findings, of which the table has the saved ones.
   package var findings: [FindingDefinition] = []
+  package var retention = RetentionTables()
   /// The exported files, sorted by their digests.
   private let files: [(entry: FileEntry, metadata: FileMetadata)]
   private let digests: [[UInt8]: String]
@@ -83,6 +84,16 @@ package struct SiteTables {
     for (name, bytes) in texts { try Runtime.disk.write(bytes, to: "\(folder)/\(name)") }
     try KeptOutTable.write(keptOut, to: folder)
     try FindingTable.write(findings, to: folder)
+    try retention.write(to: folder)
+  }
+
+  /// Writes a table that is absent if it has no row.
+  static func write(_ rows: [[String]], _ columns: [String], to path: String) throws {
+    if !rows.isEmpty {
+      try Runtime.disk.write(text(of: [columns] + rows), to: path)
+    } else if Runtime.disk.exists(path) {
+      try Runtime.disk.remove(path)
+    }
   }
 
   /// The rows of an export's labels.csv, one for each label: the SHA-256 of a file, the label's
