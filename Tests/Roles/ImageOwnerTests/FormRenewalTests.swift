@@ -36,7 +36,9 @@ import Testing
       form.set(.seriesNumber, "200304")
       let remainder = try #require(Remainder.make(of: file.bytes, shared: []))
       let summary = try DicomObject(form.file()).summary
-      try file.share((form.file(), remainder, DicomAttributes(summary), nil), named: "old.dcm")
+      var old = try SharedForm(form.file(), remainder: remainder, of: file.bytes)
+      old.dicom = DicomAttributes(summary)
+      file.share(old, digest: sha256(old.file), named: "old.dcm")
     }
     try await fixture.network.site().put(object)
     return object

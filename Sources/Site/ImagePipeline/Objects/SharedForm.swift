@@ -12,7 +12,7 @@ struct SharedForm {
   let remainder: [UInt8]
   /// Whether the original has nothing that must be removed.
   let isOriginal: Bool
-  private(set) var dicom: DicomAttributes?
+  var dicom: DicomAttributes?
   private(set) var places: SlicePlaces?
 
   /// Pseudonymises a DICOM file. That includes pictures that may show text, so that a later rule
@@ -47,7 +47,8 @@ struct SharedForm {
     try self.init(isSame ? bytes : clean.file, remainder: remainder, of: bytes)
   }
 
-  private init(_ file: [UInt8], remainder: [UInt8], of original: [UInt8]) throws(StaysAtSite) {
+  /// Throws unless the remainder rebuilds the original from `file`.
+  init(_ file: [UInt8], remainder: [UInt8], of original: [UInt8]) throws(StaysAtSite) {
     self.file = file
     self.remainder = remainder
     isOriginal = file == original
