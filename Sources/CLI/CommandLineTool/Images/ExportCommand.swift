@@ -22,9 +22,9 @@ struct ExportCommand: ClusterCommand {
       and heads are left out. omissions.csv says which files are left out or painted, and why.
 
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
-      withheld patients, and the tables of labels, patients, objections, lists, saved findings \
-      and erasures. 'sfmedir import' reads such a folder. It requires the roles uploader, reader \
-      and admin.
+      withheld patients, and the tables of labels, patients, objections, lists, saved findings, \
+      erasures, legal holds and rules of retention. 'sfmedir import' reads such a folder. It \
+      requires the roles uploader, reader and admin.
 
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule --pseudonymised
@@ -41,7 +41,7 @@ struct ExportCommand: ClusterCommand {
       (files left out), with words apart (the series left out as suspected and unknown; without \
       a match it is in a line {"type":"left_out"}), \
       and with --all omitted_list_entries. With --all, a line \
-      {"type":"not_exported"} counts the legal holds and rules that stay behind.
+      {"type":"not_exported"} with held_files counts the removed files that a legal hold keeps here.
 
       Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
       their check; 65 a Patient ID may mean several people; 66 nothing matches; 74 the folder \
@@ -86,7 +86,9 @@ struct ExportCommand: ClusterCommand {
         output.remark("the export lacks the erasures; upgrade all daemons, and export again")
       }
       tables?.findings = try await findings(at: site)
-      try await warnOfRetention(at: site, output)
+      let retention = try await RetentionTables(at: site, of: files)
+      tables?.retention = retention
+      if !retention.holds.isEmpty { try await warnOfHeldCopies(at: site, output) }
       export = Export(ofSite: files)
     } else {
       apart = try await filters.remarkOnApart(at: site, output)
@@ -117,19 +119,16 @@ struct ExportCommand: ClusterCommand {
     return failures.isEmpty ? status : .someFailed
   }
 
-  /// Says that holds and rules stay here. Only the officers of another cluster can set them there.
-  private func warnOfRetention(at site: Site, _ output: Output) async throws {
-    do {
-      let holds = try await site.retention(.listHolds(Empty())).holds.count
-      let rules = try await site.retention(.listRules(Empty())).rules.count
-      guard holds + rules > 0 else { return }
-      output.emit(["type": "not_exported", "holds": JSONValue(holds), "rules": JSONValue(rules)])
-      output.remark(
-        "the export lacks \(Units.count(holds, "legal hold")) and \(Units.count(rules, "rule")) of"
-          + " retention; 'sfmedir admin hold' and 'sfmedir admin retention' list them")
-    } catch let error as RPCError where [.unimplemented, .permissionDenied].contains(error.code) {
-      // An owner of level 1 knows neither.
-    }
+  /// Says if holds keep removed or replaced files here, because no export has such files.
+  private func warnOfHeldCopies(at site: Site, _ output: Output) async throws {
+    var studies: [[UInt8]] = []
+    try await site.listFiles(ListEntriesRequest(removed: true)) { studies += $0.map(\.studyID) }
+    let covered = try await site.holdIDs(over: studies)
+    guard case let count = studies.count(where: { covered[$0] != nil }), count > 0 else { return }
+    output.emit(["type": "not_exported", "held_files": JSONValue(count)])
+    output.remark(
+      "a legal hold keeps \(Units.count(count, "removed or replaced file")) here, which the export"
+        + " lacks; 'sfmedir ls --removed' lists such files")
   }
 
   private func findings(at site: Site) async throws -> [FindingDefinition] {
