@@ -48,9 +48,11 @@ actor TrustWatch {
       stateDirectory: settings.stateDirectory, isSlave: node.identity.role == .slave,
       clock: node.workers.clock, logger: node.logger,
       purge: { logIndex, sites in
-        sites.isEmpty
-          ? try await service.purge(through: logIndex)
-          : try await service.purge(erasuresOf: sites, through: logIndex)
+        try await computeStream {
+          sites.isEmpty
+            ? try await service.purge(through: logIndex)
+            : try await service.purge(erasuresOf: sites, through: logIndex)
+        }
       })
     node.auditLog.alarms.follow(stored)
     service.follow(stored)

@@ -68,7 +68,6 @@ import Testing
     async throws
   {
     let fixture = try OwnerFixture()
-    #expect(try await fixture.owner.keepsTypedRows)
     let gate = TestGate()
     fixture.master.stop(MasterCloudMethods.putObject, at: gate)
     if isLost {

@@ -171,10 +171,7 @@ struct Committer: Sendable {
         object, PutObjectHeader(record: header.record, commit: header.commit))
       return GroupedReply(commit: reply.commit, shadowBytes: reply.shadowBytes)
     }
-    // At level 1 the leader may be a version without groups.
-    guard let groups, header.fitsGroup, owner.imports.withLock({ $0 }) != .impossible else {
-      return try await alone()
-    }
+    guard let groups, header.fitsGroup else { return try await alone() }
     var sealed: [UInt8] = []
     try await object.forEachPiece { sealed += $0 }
     return try await groups.put(

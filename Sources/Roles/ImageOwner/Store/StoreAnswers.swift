@@ -41,15 +41,25 @@ final class StoreAnswers: Sendable {
   /// share the next entry, if it says the same about them.
   func send(_ replies: [StoreReply]) async throws {
     waiting.withLock { $0.append(replies) }
-    let pass = try await turn.enter()
-    defer { pass.leave() }
+    // The files of a cancelled call need their entry too.
+    let pass = try? await turn.enter()
+    defer { pass?.leave() }
     var entries: [(detail: String, replies: [StoreReply])] = []
     for replies in waiting.withLock({ exchange(&$0, with: []) }) {
       let detail = detail(of: replies)
       if entries.last?.detail != detail { entries.append((detail, [])) }
       entries[entries.count - 1].replies += replies
     }
-    for (detail, replies) in entries { try await send(replies, auditedWith: detail) }
+    var failure: (any Error)? = pass == nil ? CancellationError() : nil
+    for (detail, replies) in entries {
+      await addToAudit(replies, detail: detail)
+      for var reply in replies.flatMap(due) where failure == nil {
+        // Clients take an id for the sign of a stored file.
+        if reply.obstacle != nil { reply.fileID = [] }
+        do { try await call.send(reply) } catch { failure = error }
+      }
+    }
+    if let failure { throw failure }
   }
 
   private func detail(of replies: [StoreReply]) -> String {
@@ -64,17 +74,12 @@ final class StoreAnswers: Sendable {
     return Set(stored.map { "in \($0)" } + notes).sorted().joined(separator: "; ")
   }
 
-  private func send(_ replies: [StoreReply], auditedWith detail: String) async throws {
+  private func addToAudit(_ replies: [StoreReply], detail: String) async {
     let kept = replies.filter { $0.obstacle == nil }
     call.context.audit(
       files: (kept.map(\.fileID) + replies.flatMap(\.removedIDs)).filter { !$0.isEmpty },
       detail: detail)
     await record(replies.filter { $0.obstacle != nil })
-    for var reply in replies.flatMap(due) {
-      // Clients take an id for the sign of a stored file.
-      if reply.obstacle != nil { reply.fileID = [] }
-      try await call.send(reply)
-    }
   }
 
   /// Gives the files that were not kept entries of their own, so that none appears as stored.

@@ -24,7 +24,10 @@ struct StoreStream: Sendable {
   private let began: Timestamp
   private let waiting = Locked(WaitingFiles())
   /// Limits the tasks that prepare a file or store a large object.
-  private let busyTasks: AdmissionGate
+  private let busyTasks = AdmissionGate(
+    name: "files of a stream", places: ObjectTurns.fewObjects, bytes: 1, queueLimit: 1)
+  /// The number of files that are being prepared. Small objects wait for their company.
+  private let preparing: Locked<Int>
   private let objectGroups: ObjectGroups
   /// Whether no file of this stream was stored already. A sender who repeats one file usually
   /// repeats many.
@@ -36,16 +39,15 @@ struct StoreStream: Sendable {
   static func answer(_ call: Call, at owner: ImageOwner) async throws {
     let now = Runtime.clock.wallTime()
     guard let first = try await nextHeader(of: call) else { return }
-    let busyTasks = AdmissionGate(
-      name: "files of a stream", places: ObjectTurns.fewObjects, bytes: 1, queueLimit: 1)
-    let groups = ObjectGroups { busyTasks.load.places > 0 }
+    let preparing = Locked(0)
+    let groups = ObjectGroups { preparing.withLock { $0 > 0 } }
     var committer = Committer(.store, id: CommandID(first.command), at: owner, call.context)
     committer.groups = groups
     let stream = StoreStream(
       owner: owner, call: call, committer: committer,
       answers: StoreAnswers(call, audit: owner.audit),
       turns: ObjectTurns(at: owner, for: call.context.caller),
-      began: owner.uploadStarts.start(of: first, arrivingAt: now), busyTasks: busyTasks,
+      began: owner.uploadStarts.start(of: first, arrivingAt: now), preparing: preparing,
       objectGroups: groups)
     try await computeStream { try await stream.run(from: first) }
   }
@@ -82,8 +84,9 @@ struct StoreStream: Sendable {
         try await receive(FileSlot(index: index, header: header)) { work in
           if running == Self.tasksAtOnce { try await group.next() } else { running += 1 }
           let place = try await busyTasks.enter()
+          preparing.withLock { $0 += 1 }
           group.addTask {
-            defer { leave(place) }
+            defer { place.leave() }
             try await work(place)
           }
         }
@@ -96,12 +99,6 @@ struct StoreStream: Sendable {
     end.signal()
     try await store(rest)
     try await pauses
-  }
-
-  /// Ends a task's place among the busy ones. Small objects may have waited for its file.
-  private func leave(_ place: AdmissionPass) {
-    place.leave()
-    objectGroups.reconsider()
   }
 
   /// Stores the waiting files whenever the sender pauses, until the stream ends. The sender may be
@@ -191,6 +188,10 @@ struct StoreStream: Sendable {
     return { place in
       let arrival: Arrival
       do {
+        defer {
+          preparing.withLock { $0 -= 1 }
+          objectGroups.reconsider()
+        }
         let bytes = received.withLock { exchange(&$0, with: []) }
         let file = try await prepare(
           spooled.map { try IncomingFile($0, path: slot.name, labels: labels) }
@@ -207,7 +208,7 @@ struct StoreStream: Sendable {
       let isShort = owner.waitingFiles.load.bytes > owner.limits.waitingBytes / 2
       let kind = arrival.file.kind
       let groups = waiting.withLock { $0.add(arrival, of: kind, isMemoryShort: isShort) }
-      if groups.allSatisfy(\.makeSmallObject) { leave(place) }
+      if groups.allSatisfy(\.makeSmallObject) { place.leave() }
       try await store(groups)
     }
   }

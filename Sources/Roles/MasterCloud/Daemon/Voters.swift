@@ -44,7 +44,8 @@ extension MasterSettings {
     return try await MasterService(
       node: common.node, cluster: common.cluster, directory: common.stateDirectory,
       configuration: master, keys: keys, dialer: node.dialer(),
-      peers: node.dialer(limits: peerLimits, on: node.group.first),
+      // Heartbeats have their own loop, so that no client's call delays them.
+      peers: node.dialer(limits: peerLimits, on: EventLoopGroup(count: 1)),
       keyControl: node.keyControlChannel(),
       audit: node.audit, workers: node.workers,
       onHalt: { node.fail(Self.halted($0)) })

@@ -115,10 +115,10 @@ actor ClusterRepair {
       let began = clock.now
       let isDue = nextSurvey.map { began >= $0 } ?? false
       if isForced || isStale(surveyed) || isDue {
-        var findings = try await survey.run()
+        var findings = try await computeStream { [survey] in try await survey.run() }
         // Rebuilding a shadow that has only moved would cost more, and may be impossible.
         if try await adoption.adopt(for: findings.items.filter(\.hasLosses).map(\.id)) {
-          findings = try await survey.run()
+          findings = try await computeStream { [survey] in try await survey.run() }
         }
         surveyed = situation
         let ended = clock.now
@@ -255,7 +255,7 @@ actor ClusterRepair {
       else { return }
       // There is no room for the findings of another reconciliation until repair makes some.
       guard !bad.isFull(for: slave) else { return }
-      let result = try await reconciler.run(slave)
+      let result = try await computeStream { [reconciler] in try await reconciler.run(slave) }
       if result.isWhole { reconciliations[slave] = (arrivals, now) }
     } catch is CancellationError {
     } catch {

@@ -27,6 +27,22 @@ struct GroupUpload: Sendable {
     case gracePeriodEnded
   }
 
+  /// The answers of the slaves to their calls.
+  private struct Answers {
+    var stored: Set<String> = []
+    var failures: [String: RPCError] = [:]
+
+    var count: Int { stored.count + failures.count }
+
+    /// Returns what has become of an object's shadows, by their offsets.
+    func outcomes(of attempt: UploadAttempt) -> (stored: Set<Int>, failures: [Int: RPCError]) {
+      let slaves = attempt.placements.map(\.slave)
+      var failed: [Int: RPCError] = [:]
+      for offset in slaves.indices { failed[offset] = failures[slaves[offset]] }
+      return (Set(slaves.indices.filter { stored.contains(slaves[$0]) }), failed)
+    }
+  }
+
   let pipeline: UploadPipeline
   let context: CallContext
 
@@ -91,23 +107,19 @@ struct GroupUpload: Sendable {
       }
       return shadows
     }
-    let answers = await send(shadows, mark: try await pipeline.state.mark())
+    let answers = await send(shadows, of: all.map(\.attempt), mark: try await pipeline.state.mark())
     return all.compactMap { planned in
-      var stored: Set<Int> = []
-      var failures: [Int: RPCError] = [:]
-      for (offset, place) in planned.attempt.placements.enumerated() {
-        guard let answer = answers[place.slave] else { continue }
-        if let answer { failures[offset] = answer } else { stored.insert(offset) }
-      }
+      let (stored, failures) = answers.outcomes(of: planned.attempt)
       let missing = try? pipeline.missing(
         of: planned.attempt, stored: stored, failures: failures, blamesOthers: true, context)
       return missing.map { (planned, $0) }
     }
   }
 
-  /// Sends each slave its shadows. Returns for each slave that has answered in time its error, or
-  /// nil after a success.
-  private func send(_ shadows: [String: Shadows], mark: MasterMark) async -> [String: RPCError?] {
+  /// Sends each slave its shadows, and waits for slow slaves as ``UploadPipeline`` does.
+  private func send(_ shadows: [String: Shadows], of attempts: [UploadAttempt], mark: MasterMark)
+    async -> Answers
+  {
     let writer = ShadowWriter(slaves: slaves, mark: mark)
     let options = CallOptions(within: context, atMost: UploadPipeline.writeTimeout)
     let began = Instant.now
@@ -121,19 +133,25 @@ struct GroupUpload: Sendable {
           return .answered(slave: slave, failure: nil)
         }
       }
-      var answers: [String: RPCError?] = [:]
-      var successes = 0
-      while answers.count < shadows.count,
-        case .answered(let slave, let failure) = await group.next()
-      {
-        answers.updateValue(failure, forKey: slave)
-        guard failure == nil else { continue }
-        successes += 1
-        guard successes == (shadows.count + 1) / 2 else { continue }
-        let gracePeriod = UploadPipeline.gracePeriod(since: began)
-        group.addTask {
-          try? await Runtime.clock.sleep(for: gracePeriod)
-          return .gracePeriodEnded
+      var answers = Answers()
+      var isGracePeriodOver = false
+      while answers.count < shadows.count, let event = await group.next() {
+        switch event {
+        case .gracePeriodEnded: isGracePeriodOver = true
+        case .answered(let slave, let failure?): answers.failures[slave] = failure
+        case .answered(let slave, nil):
+          answers.stored.insert(slave)
+          guard answers.stored.count == (shadows.count + 1) / 2 else { break }
+          let gracePeriod = UploadPipeline.gracePeriod(since: began)
+          group.addTask {
+            try? await Runtime.clock.sleep(for: gracePeriod)
+            return .gracePeriodEnded
+          }
+        }
+        if isGracePeriodOver,
+          attempts.allSatisfy({ pipeline.canLeave($0, stored: answers.outcomes(of: $0).stored) })
+        {
+          break
         }
       }
       return answers

@@ -170,13 +170,7 @@ struct UploadPipeline: Sendable {
           !sealed.isInMemory && !isEnough(all.subtracting(failures.keys), placements, sharing)
         if isQuorumLost { break }
         if stored.count + failures.count == placements.count { break }
-        // Stop waiting for slow slaves if the object is safe without them, or if another attempt
-        // can use other slaves. Otherwise they have until the calls time out.
-        if isGracePeriodOver,
-          isEnough(stored, placements, sharing) || canAvoidOthers(than: stored, placements, failed)
-        {
-          break
-        }
+        if isGracePeriodOver, canLeave(attempt, stored: stored, avoiding: failed) { break }
       }
       group.cancelAll()
       await feed.closeAll()
@@ -235,6 +229,15 @@ struct UploadPipeline: Sendable {
       await feed.close(offset)
       return .failed(offset: offset, error)
     }
+  }
+
+  /// Whether an attempt may stop waiting for slow slaves: the object is safe without them, or
+  /// another attempt can use other slaves. Otherwise they have until the calls time out.
+  func canLeave(_ attempt: UploadAttempt, stored: Set<Int>, avoiding failed: Set<String> = [])
+    -> Bool
+  {
+    isEnough(stored, attempt.placements, attempt.sharing)
+      || canAvoidOthers(than: stored, attempt.placements, failed)
   }
 
   /// Whether another attempt finds enough slaves without those that have not stored their shadow.
