@@ -23,6 +23,8 @@ package struct LocalPlace: Equatable, Sendable {
 }
 
 /// A socket at which the writer of a ``SharedRing`` gets its memory from the reader.
+///
+/// Any process can send descriptors to it, and closing those can block for long.
 package final class Mailbox {
   /// The random name, which all processes of the machine can see.
   package let name = Runtime.entropy.bytes(Int(SFM_MAILBOX_NAME_BYTES))
@@ -35,9 +37,11 @@ package final class Mailbox {
     if descriptor < 0 { return nil }
   }
 
-  deinit { if descriptor >= 0 { sfm_close(descriptor) } }
+  deinit {
+    if descriptor >= 0 { BlockingQueue().submit { [descriptor] in sfm_close(descriptor) } }
+  }
 
-  /// Returns the writer's side of the ring that has arrived, or nil if none has.
+  /// Returns the writer's side of the ring that has arrived, or nil if none has. It may block.
   package func ring() -> SharedRing? {
     sfm_memory_receive(descriptor, token, SharedRing.mappedBytes).map(SharedRing.init)
   }

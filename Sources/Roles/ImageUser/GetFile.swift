@@ -27,6 +27,13 @@ extension ImageUser {
     var ahead = FilesAhead(for: access)
     // The position of the first file that the audit lacks.
     var unaudited = 1
+    defer {
+      if rest.startIndex > 0, case let unsent = rest.prefix(max(0, unaudited - rest.startIndex)),
+        !unsent.isEmpty
+      {
+        call.context.audit(detail: "not sent: " + unsent.map(\.description).joined(separator: " "))
+      }
+    }
     while !rest.isEmpty {
       try await ahead.wait(for: rest)
       let batch: SealedBatch

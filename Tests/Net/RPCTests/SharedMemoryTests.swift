@@ -17,20 +17,24 @@ import Testing
   @Test(arguments: [true, false]) func bulkUsesSharedMemoryIfTheServerAllowsIt(allows: Bool)
     async throws
   {
+    let used = Locked<[Bool]>([])
     let harness = try Harness(limits: ConnectionLimits { $0.sharesMemory = allows }) { router in
       CallTests.echoRoutes(&router)
       router.unary(SlaveCloudMethods.slaveStatus) { _, context in
         let memory = try #require(context.origin).connection.memory
         var written: UInt64 = 0
         if case .shared(let ring) = memory.sending, ring.discard() { written = ring.readCount }
-        #expect((written > 0) == allows)
-        #expect((memory.receiving?.readCount ?? 0 > 0) == allows)
+        used.withLock { [written] in $0 = [written > 0, memory.receiving?.readCount ?? 0 > 0] }
         return SlaveStatusReply()
       }
     }
     let channel = try harness.channel()
-    try await CallTests.checkBulk(channel, uploadBytes: 9_000_001)
-    _ = try await channel.unary(SlaveCloudMethods.slaveStatus, .init())
+    // The memory arrives in the background, while bulk goes on through TLS.
+    repeat {
+      try await CallTests.checkBulk(channel, uploadBytes: 9_000_001)
+      _ = try await channel.unary(SlaveCloudMethods.slaveStatus, .init())
+    } while allows && used.withLock({ $0 }) != [true, true] && !Task.isCancelled
+    #expect(used.withLock { $0 } == [allows, allows])
   }
 
   @Test func noPieceOverwritesOneThatIsNotRead() throws {

@@ -237,6 +237,7 @@ extension UserFixture {
         try Runtime.disk.write(bytes, to: path)
       }
       if damage == "deleted" { try Runtime.disk.removeTree(fixture.folder.path("cache")) }
+      fixture.user.cache.folder.removeExpired(at: .now + RecentEntries.life)
       #expect(try await fetchesForFile() > 0)
       #expect(try await fetchesForFile() == 0)
     }

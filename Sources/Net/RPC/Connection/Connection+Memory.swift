@@ -64,22 +64,28 @@ extension Connection {
     guard case .offered(let mailbox) = memory.sending else {
       throw ProtocolViolation("an answer without an offer of memory")
     }
-    memory.sending = mailbox.ring().map { .shared($0) } ?? .never
+    memory.sending = .never
+    nonisolated(unsafe) let own = mailbox
+    BlockingQueue().submit { [self] in
+      nonisolated(unsafe) let ring = own.ring()
+      loop.execute { [self] in if let ring, !isClosed { memory.sending = .shared(ring) } }
+    }
   }
 
-  /// Frees the ring's pages after a pause, so that an idle connection keeps no bytes of a file.
+  /// Frees the ring's pages at intervals while it is used, so that it keeps no bytes of a file.
   private func discardWhenIdle() {
     memory.wasUsed = false
     _ = loop.schedule(afterMilliseconds: ConnectionMemory.idleMilliseconds) { [weak self] in
       guard let self, case .shared(let ring) = memory.sending else { return }
-      if memory.wasUsed == false, ring.discard() { memory.wasUsed = nil } else { discardWhenIdle() }
+      if ring.discard(), memory.wasUsed == false { memory.wasUsed = nil } else { discardWhenIdle() }
     }
   }
 
   // MARK: receiving
 
   func receive(_ offer: MemoryOffer) throws(ProtocolViolation) {
-    guard sharesMemory, !exchange(&memory.hasAnswered, with: true) else {
+    guard sharesMemory, peerHello?.sharesMemory == true, !exchange(&memory.hasAnswered, with: true)
+    else {
       throw ProtocolViolation("an offer of memory that is not allowed")
     }
     let other = LocalPlace(

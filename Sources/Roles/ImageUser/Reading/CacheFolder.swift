@@ -199,7 +199,7 @@ final class CacheFolder: Sendable {
   /// The memory of the entries that were read last.
   var recentBytes: Int { state.withLock { $0.recent.sizeBytes } }
 
-  func removeExpired() { state.withLock { $0.recent.removeExpired(at: .now) } }
+  func removeExpired(at now: Instant = .now) { state.withLock { $0.recent.removeExpired(at: now) } }
 
   /// Seals and writes the entries.
   ///

@@ -165,14 +165,15 @@ struct CaseAccess: Sendable {
     return (view, permit)
   }
 
-  /// Returns the first of these files, as long as their records are in memory and admit them. They
+  /// Returns the first of these files, as long as the cache has them and the gate admits them. They
   /// are at most 32, with 16 MiB. The result is no permit, because it may be outdated.
   func admittedRun(of ids: ArraySlice<FileID>) async -> [FileID] {
     var run: [FileID] = []
     var room: UInt64 = 16 << 20
     var admitted: CaseView?
-    for id in ids.prefix(32) {
+    for id in ids.prefix(isOffline ? 0 : 32) {
       guard let (file, view) = user.cache.known.withLock({ $0.file(id) }),
+        user.cache.hasContent(of: id),
         file.sealedBytes <= room, !view.hidden.contains(file.number)
       else { break }
       // Only for research does the gate tell the files of an object apart.
