@@ -19,21 +19,28 @@ struct FilesAhead {
 
   init(for access: CaseAccess) { self.access = access }
 
-  /// Starts with the files after a batch, if the masters have sent its contents.
+  /// Starts with the files after a batch, if the masters have sent a full one.
   ///
   /// Other uses read ahead by themselves, and each read of another site's cached file is reported.
   mutating func start(after batch: SealedBatch, of files: ArraySlice<FileID>) {
     let user = access.user
     let count = batch.files.count
-    guard case .idle = state, files.count > 2 * count, batch.files[0].content != nil,
+    let sealedBytes = batch.files.reduce(0) { $0 + ($1.content?.count ?? 0) }
+    let isFull =
+      count == FetchBatch.maximumFiles && sealedBytes > 0
+      || sealedBytes > FetchBatch.contentBytes / 2
+    guard case .idle = state, isFull, files.count > 2 * count,
       access.use == .exact, access.maximumAgeMilliseconds == 0, user.cache.folder.isWritable,
       (try? batch.files[0].view.get())?.record.site == user.site
     else { return }
     let first = files.startIndex + count
-    let runs = stride(from: first, to: files.endIndex, by: count).map { files[$0...].prefix(count) }
-    state = .running(
-      runs.loading(atOnce: Self.batchesAtOnce) { await user.readAhead.fetch(Array($0), at: user) },
-      end: first)
+    // Later files may be a little larger, and should still fit into one batch.
+    let step = count == FetchBatch.maximumFiles ? count : count - count / 5
+    let runs = stride(from: first, to: files.endIndex, by: step).map { files[$0...].prefix(step) }
+    let fetched = runs.loading(atOnce: Self.batchesAtOnce) {
+      await user.readAhead.fetchBatch(of: Array($0), at: user)
+    }
+    state = .running(fetched, end: first)
   }
 
   /// Waits for the first of these files if it is on its way.

@@ -38,6 +38,8 @@ public final class ImageUser: Sendable {
   let filesInMemory: AdmissionGate
   /// Limits the decompressed pixels of DICOM files.
   let conversions: AdmissionGate
+  /// Keeps the lists of objects from filling the connection to the leader.
+  let listings: AdmissionGate
   let index: IndexKeeper
   /// The main view's index, which knows the objections, if this is the view for researchers;
   /// otherwise nil.
@@ -104,6 +106,7 @@ public final class ImageUser: Sendable {
     framesInMemory = AdmissionGate(
       name: "frames in memory", places: 256, bytes: 512 << 20, queueLimit: 256)
     conversions = AdmissionGate(name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
+    listings = AdmissionGate(name: "lists of objects", places: 32, bytes: 1, queueLimit: 8192)
     reads = MasterReads(leader: master, any: anyMaster, link: link)
     cache = ObjectCache(folder, site: identity.site, keys: keys)
     arrivals = Arrivals(limits)
@@ -168,6 +171,7 @@ public final class ImageUser: Sendable {
     framesInMemory = main.framesInMemory
     filesInMemory = main.filesInMemory
     conversions = main.conversions
+    listings = main.listings
     alarms = main.alarms
     damage = main.damage
     opener = main.opener

@@ -99,7 +99,10 @@ public final class MasterLink: Sendable {
     }
   }
 
-  package func note(_ outage: RPCError?) { change { $0.declared = outage } }
+  /// Notes the result of the probes. An answer also proves that the link is not cut.
+  package func note(_ outage: RPCError?) {
+    change { $0 = State(declared: outage, cut: outage == nil ? nil : $0.cut) }
+  }
 
   package func note(_ contact: Contact) {
     change { state in
@@ -145,10 +148,10 @@ public final class MasterLink: Sendable {
   /// throws `MastersUnreachable` if they do not return in time. The wait ends one second after the
   /// arrival of the client's request that `context` describes.
   public func require(_ context: CallContext) async throws(RPCError) {
-    let seen = changes.count
-    if outage == nil { return }
-    let waited = Instant.now - Instant(nanoseconds: context.arrivalNanoseconds)
-    await changes.wait(after: seen, atMost: Self.maximumWait - waited)
+    let deadline = Instant(nanoseconds: context.arrivalNanoseconds) + Self.maximumWait
+    while case let seen = changes.count, outage != nil, .now < deadline, !Task.isCancelled {
+      await changes.wait(after: seen, atMost: deadline - .now)
+    }
     if let outage { throw outage }
   }
 

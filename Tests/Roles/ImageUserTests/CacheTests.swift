@@ -321,6 +321,9 @@ extension UserFixture {
     await eventually { link.outage == nil }
     #expect(try await fixture.listing(.init()).asOfMilliseconds == 0)
     await workers.stop()
+    link.note(Contact.lost)
+    link.note(nil)
+    #expect(link.outage == nil)
     await fixture.stop()
   }
 

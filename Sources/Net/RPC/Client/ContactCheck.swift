@@ -30,7 +30,12 @@ struct ContactCheck {
 
   /// Gives the server's machine something to acknowledge, unless it has just got a ping.
   mutating func ping(_ connection: Connection, now: UInt64) {
-    guard now >= nextPingNanoseconds, transport?.contact == .acknowledged else { return }
+    guard transport?.contact == .acknowledged else {
+      // If round trips are longer than the pause, a new ping would hide each acknowledgement.
+      nextPingNanoseconds = max(nextPingNanoseconds, now + Self.pingPauseNanoseconds / 4)
+      return
+    }
+    guard now >= nextPingNanoseconds else { return }
     nextPingNanoseconds = now + Self.pingPauseNanoseconds
     connection.sendPing()
   }

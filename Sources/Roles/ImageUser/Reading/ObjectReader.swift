@@ -151,7 +151,8 @@ struct ObjectReader: Sendable {
   func source(of opened: CaseFile) -> SealedSource {
     user.reads.source(
       of: opened.description.id, in: opened.view.id,
-      maximumAgeMilliseconds: access.maximumAgeMilliseconds, outwaitsCuts: !access.isOffline
+      maximumAgeMilliseconds: access.maximumAgeMilliseconds,
+      outwaitsCuts: !access.isOffline || opened.description.isLarge(for: user.limits.wholeFileBytes)
     ) { access.context }
   }
 
@@ -177,6 +178,8 @@ struct ObjectReader: Sendable {
         }
         return pages.map(\.record)
       }
+      let place = try await user.listings.enter(sizeBytes: 0, for: access.context.caller)
+      defer { place.leave() }
       let revision = cache.revision
       let request = ListFilesRequest(
         maximumAgeMilliseconds: access.maximumAgeMilliseconds, withRemainders: !isBrief)

@@ -89,6 +89,11 @@ final class ReadAhead: Sendable {
     await fetch(claimed: claim(files, user.cache), at: user)
   }
 
+  /// Fetches as many of the files into the cache as one batch holds, so at most 4 MiB.
+  func fetchBatch(of files: [FileID], at user: ImageUser) async {
+    await fetch(claimed: claim(files, user.cache), at: user, isOneBatch: true)
+  }
+
   private func claim(_ files: [FileID], _ cache: ObjectCache) -> [FileID] {
     let missing = files.filter { id in
       !cache.hasContent(of: id) || cache.known.withLock { $0.file(id) } == nil
@@ -100,17 +105,19 @@ final class ReadAhead: Sendable {
 
   /// No person has asked for the files, so the call is the daemon's own. After a failure, a viewer
   /// gets the error when it needs one of them.
-  private func fetch(claimed files: [FileID], at user: ImageUser) async {
+  private func fetch(claimed files: [FileID], at user: ImageUser, isOneBatch: Bool = false) async {
     if files.isEmpty { return }
     let access = CaseAccess(user: user, context: .background(seconds: 60), use: .filling)
     var rest = files[...]
-    while !rest.isEmpty,
+    while !rest.isEmpty, !isOneBatch || rest.startIndex == 0,
       let batch = try? await access.reader.fetch(
         Array(rest), withContents: !rest.allSatisfy(user.cache.hasContent))
     {
       for fetched in batch.files {
         let id = rest.removeFirst()
-        if !user.cache.hasContent(of: id) { _ = try? await access.open(fetched) }
+        if !user.cache.hasContent(of: id), !isOneBatch || fetched.content != nil {
+          _ = try? await access.open(fetched)
+        }
         release([id])
       }
       batch.memory?.leave()

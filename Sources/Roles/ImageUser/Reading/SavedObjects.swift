@@ -22,9 +22,9 @@ struct SavedObjects {
         found = (file, view)
       }
     }
-    guard let found, try await admitted(found.view.id)?.isVisible(found.file.number) == true else {
-      return nil
-    }
+    guard let found, found.view.record.site == access.user.site,
+      try await admitted(found.view.id)?.isVisible(found.file.number) == true
+    else { return nil }
     return found
   }
 
