@@ -61,7 +61,8 @@ import Testing
   }
 
   @Test func theValuesOfASeriesAndOfEachInstanceAreCompared() async throws {
-    _ = try await fixture.store(all: [1, 2].map { slice($0, [.seriesDescription: "T2"]).file() })
+    let slices = [1, 2].map { slice($0, [.seriesDescription: "T2", .instanceNumber: "\($0)"]) }
+    _ = try await fixture.store(all: slices.map { $0.file() })
     var study = listed
     study.series = [
       ListedSeries(

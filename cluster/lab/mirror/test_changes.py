@@ -147,6 +147,7 @@ def test_health_shows_the_calendar_and_a_mirror_that_falls_behind(lab, chromium,
     expect(page.get_by_text("Not complete: 1 day, 1 object")).to_be_visible()
     expect(page.get_by_role("img", name=re.compile("^2025: .* 1 day incomplete"))).to_be_visible()
     expect(page.get_by_text("Without a date: 1 study, complete")).to_be_visible()
+    page.set_viewport_size({"width": 1280, "height": 1700})
     page.screenshot(path=options.out / "mirror-incomplete.png", full_page=True)
 
     away = Archive()

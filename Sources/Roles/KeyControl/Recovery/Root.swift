@@ -35,7 +35,7 @@ extension KeyStoreContents {
         authorities: all.authorities, keys: all.keys, grants: all.grants,
         members: all.members.map { MemberRecord(keyDigest: $0.keyDigest, address: $0.address) },
         revocations: all.revocations, voters: all.voters,
-        erasures: all.erasures.map { $0.isEarlierPart ? Erasure(order: $0.order) : $0 },
+        erasures: all.erasures.map { $0.isEarlierPart ? Erasure() : $0 },
         officersNeeded: all.officersNeeded, certificateDays: all.certificateDays,
         codeSpaces: all.codeSpaces, format: all.format)
     }
