@@ -1,5 +1,7 @@
 """Real archives with many tiny studies, and a gateway that mirrors them."""
 
+import collections
+import contextlib
 import dataclasses
 import datetime
 import hashlib
@@ -101,6 +103,12 @@ def studies(count: int, seed: int) -> Iterator[File]:
             yield as_file(scan(study, at % 2 + 1, at // 2 + 1, **values))
 
 
+def processor_seconds(pid: int) -> float:
+    """The time of a process, and of its children that have ended."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+
+
 class Archive:
     """A process that answers C-FIND and C-MOVE."""
 
@@ -109,9 +117,7 @@ class Archive:
     pid: int
 
     def processor_seconds(self) -> float:
-        """The time of the process, and of its children that have ended."""
-        fields = Path(f"/proc/{self.pid}/stat").read_text().rsplit(")", 1)[1].split()
-        return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+        return processor_seconds(self.pid)
 
 
 class Orthanc(Archive):
@@ -268,6 +274,21 @@ class Site:
             f"round {number}", self.mirrors, until=has_ended, seconds=3600, pause=pause
         )
         return found
+
+    def processor_seconds(self) -> dict[str, float]:
+        """The time of the running daemons and of their readers, by their programs."""
+        seconds: collections.defaultdict[str, float] = collections.defaultdict(float)
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                command = (process / "cmdline").read_bytes().decode(errors="replace")
+                if str(self.cluster.folder) not in command:
+                    continue
+                tasks = process.glob("task/*/children")
+                children = [pid for task in tasks for pid in task.read_text().split()]
+                for pid in [process.name, *children]:
+                    name = Path(f"/proc/{pid}/exe").readlink().name
+                    seconds[name] += processor_seconds(int(pid))
+        return seconds
 
     def files(self) -> int:
         return int(self.cluster.command("ls")[-1]["files"])

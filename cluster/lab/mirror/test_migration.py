@@ -107,10 +107,21 @@ def rounds(lab, archive_for):
         [mirror] = site.wait_for_round(1)
         seconds = time.monotonic() - began
         first = archive.processor_seconds()
+        used = site.processor_seconds()
+        parts = ", ".join(f"{name} {spent:.1f}" for name, spent in sorted(used.items()))
+        print(f"the mirror copies {mirror['studies']} studies in {seconds:.1f} s")
+        print(f"  processor seconds: PACS {first - before:.1f}, {sum(used.values()):.1f} ({parts})")
         assert mirror["state"] == "complete" and site.files() == len(archive.files)
-        site.wait_for_round(2, pause=2)
         assert site.gateway.status()["received"] == len(archive.files)
-        return seconds, first - before, archive.processor_seconds() - first
+        # A start begins a round that searches the whole PACS, as each seventh round does.
+        site.start(archive, seconds=3)
+        site.wait_for_round(2)
+        searched = archive.processor_seconds()
+        site.wait_for_round(3, pause=2)
+        assert site.gateway.status()["received"] == 0
+        usual = archive.processor_seconds() - searched
+        print(f"  unchanged rounds: PACS {usual:.2f}, and {searched - first:.2f} with a search")
+        return seconds, first - before, usual
 
 
 def fetch_with_orthanc(lab, source):
@@ -124,10 +135,14 @@ def fetch_with_orthanc(lab, source):
         body = {"Level": "Study", "Resources": [{"StudyInstanceUID": uid} for uid in some]}
         target.http.post(f"/modalities/{source.title}/move", json=body).raise_for_status()
 
+    before = source.processor_seconds()
     began = time.monotonic()
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         list(pool.map(fetch, [uids[lane::4] for lane in range(4)]))
     seconds = time.monotonic() - began
+    spent = source.processor_seconds() - before
+    print(f"Orthanc copies {len(uids)} studies in {seconds:.1f} s")
+    print(f"  processor seconds: PACS {spent:.1f}, {target.processor_seconds():.1f}")
     assert target.http.get("/statistics").json()["CountInstances"] == len(source.files)
     return seconds
 
@@ -135,8 +150,8 @@ def fetch_with_orthanc(lab, source):
 def test_the_cost_of_a_round_and_the_speed_of_the_first_copy(lab, orthanc, options):
     tenth = list(studies(options.studies // 10, seed=3))
     small = Orthanc.kept(lab, tenth)
-    short, _, short_second = rounds(lab, lambda *_: small)
-    short_rival = fetch_with_orthanc(lab, small)
+    short, _, _ = rounds(lab, lambda *_: small)
+    fetch_with_orthanc(lab, small)
     seconds, first, second = rounds(lab, lambda *_: orthanc)
     rival = fetch_with_orthanc(lab, orthanc)
     figures = [
@@ -144,7 +159,6 @@ def test_the_cost_of_a_round_and_the_speed_of_the_first_copy(lab, orthanc, optio
         (f"all studies {seconds:.1f} s, a tenth {short:.1f} s", seconds / short, 12),
         (f"the mirror {seconds:.1f} s, Orthanc {rival:.1f} s", seconds / rival, 1),
     ]
-    print(f"a tenth: unchanged round {short_second:.2f} s, Orthanc's copy {short_rival:.1f} s")
     for text, ratio, goal in figures:
         print(f"{text}: {ratio:.3f}; the goal is at most {goal}")
     assert [text for text, ratio, goal in figures if ratio > goal] == []
@@ -153,5 +167,4 @@ def test_the_cost_of_a_round_and_the_speed_of_the_first_copy(lab, orthanc, optio
 def test_the_cost_of_a_round_without_counts(lab, options):
     files = list(studies(min(500, options.studies // 10), seed=4))
     _, first, second = rounds(lab, lambda own, site: Dcmqrscp(own, "PACS", files, site.gateway))
-    print(f"dcmqrscp: unchanged round {second:.2f} s, first round {first:.2f} s")
     assert second < first
