@@ -98,7 +98,7 @@ public final class ImageUser: Sendable {
     self.master = master
     self.keyControl = keyControl
     mainIndex = nil
-    meanings = sentences.map(MeaningIndex.init)
+    meanings = sentences.map { MeaningIndex($0, lists: wordLists) }
     link = MasterLink()
     accessReporter = CacheAccessReporter(path: unreportedPath)
     framesInMemory = AdmissionGate(

@@ -76,17 +76,22 @@ import Testing
 
   private static let realModel = ProcessInfo.processInfo.environment["SFMEDIR_SENTENCE_MODEL"]
 
-  /// The similarities are those of transformers 5.17 with the published weights and tokenizer.
+  /// The small model's similarities are those of transformers 5.17 with the published weights. The
+  /// other ones come from the same layers in NumPy, which reproduce the former within 0.0003.
   @Test(.enabled(if: realModel?.hasPrefix("/") == true))
   func theRealModelAgreesWithItsReferenceLibrary() throws {
-    let vectors = try SentenceModel(path: #require(Self.realModel)).vectors(of: [
+    let model = try SentenceModel(path: #require(Self.realModel))
+    let vectors = model.vectors(of: [
       "big heart", "the heart is enlarged", "Große Pleuraergüsse beidseits",
       "épanchement pleural gauche", "右肺上叶见结节 𓀀, 1.5 cm",
     ])
-    let expected: [[Float]] = [
+    let ofSmall: [[Float]] = [
       [0.7474, 0.3919, 0.3589, 0.3371], [0.1907, 0.266, 0.3616], [0.592, 0.374], [0.4725],
     ]
-    for (first, row) in expected.enumerated() {
+    let ofStandard: [[Float]] = [
+      [0.7221, 0.3737, 0.4137, 0.3569], [0.3847, 0.371, 0.4436], [0.7008, 0.6745], [0.6144],
+    ]
+    for (first, row) in (model.name.contains("MiniLM") ? ofSmall : ofStandard).enumerated() {
       for (other, similarity) in zip(vectors[(first + 1)...], row) {
         #expect(abs(vectors[first].similarity(to: other) - similarity) < 0.004)
       }

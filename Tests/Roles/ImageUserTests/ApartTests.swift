@@ -8,16 +8,18 @@ import Testing
 
 @testable import ImageUser
 
-/// A sentence model that knows two meanings, and remembers what it was given.
-private final class TwoMeanings: SentenceEmbedder {
-  let name = "two meanings"
-  let leastSimilarity: Float = 0.5
+/// A sentence model that knows three meanings, and remembers what it was given.
+private final class ThreeMeanings: SentenceEmbedder {
+  let name = "three meanings"
+  let leastSimilarity: Float = 0.4
   let texts = Locked<[String]>([])
 
   func vectors(of texts: [String]) -> [SentenceVector] {
     self.texts.withLock { $0 += texts }
     return texts.map { text in
-      let meanings = [["water", "effusion", "fluid"], ["heart", "cardiomegaly"]]
+      let meanings = [
+        ["water", "effusion", "fluid"], ["heart", "cardiomegaly"], ["shock", "defibrillator"],
+      ]
       return SentenceVector(meanings.map { $0.contains { text.contains($0) } ? 1 : 0 })
     }
   }
@@ -25,7 +27,7 @@ private final class TwoMeanings: SentenceEmbedder {
 
 /// The series that a search by words lists below its matches.
 @Suite(.calls) struct ApartTests {
-  private let model = TwoMeanings()
+  private let model = ThreeMeanings()
   private let fixture: UserFixture
 
   init() async throws {
@@ -111,6 +113,14 @@ private final class TwoMeanings: SentenceEmbedder {
     ] {
       #expect(try await list(filter).patients["related"] == related, "\(filter.text)")
     }
+    await fixture.stop()
+  }
+
+  @Test func theListsLeadToAWordThatTheModelDoesNotKnow() async throws {
+    try await fixture.store(
+      TestImages.png(9), patient: "9", labels: ["report": "There is a pacemaker."])
+    try await embedAll()
+    #expect(try await list(.init(text: "shock box")).patients == ["related": "9"])
     await fixture.stop()
   }
 

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Catalogue
 import SentenceModel
 import Similarity
@@ -21,6 +22,8 @@ actor MeaningIndex {
   private struct Clause {
     let vector: SentenceVector
     let sides: Affirmation.Sides
+    /// The places in ``ListedMeanings/findings`` of those that the clause affirms.
+    let findings: [Int]
   }
 
   /// The reports that the series of a study share.
@@ -34,6 +37,11 @@ actor MeaningIndex {
   }
 
   nonisolated let model: any SentenceEmbedder
+  private let lists: WordLists
+  /// Nil until the first clause is embedded.
+  private var listed: ListedMeanings?
+  /// The reader of the listed findings. It caches words of reports, so each scan drops it.
+  private var reader: FindingReader?
   private var clauses: [Key: Clause] = [:]
   /// The reports, the latest first.
   private var reports: [Reports] = []
@@ -58,7 +66,10 @@ actor MeaningIndex {
   /// The interval of scans if other daemons may change the index in PostgreSQL.
   private static let sharedInterval = Duration.seconds(30)
 
-  init(_ model: any SentenceEmbedder) { self.model = model }
+  init(_ model: any SentenceEmbedder, lists: WordLists) {
+    self.model = model
+    self.lists = lists
+  }
 
   /// The number of series whose reports are known, but not yet embedded.
   var waitingSeries: Int {
@@ -114,6 +125,7 @@ actor MeaningIndex {
       byName[series.reports]?.series.append(series.number)
     }
     clauses = kept
+    reader = nil
     firstWaiting = reports.firstIndex { $0.keys == nil } ?? reports.count
     scannedIndex = index
     scannedRevision = revision
@@ -132,19 +144,34 @@ actor MeaningIndex {
       read.append((next, keys))
     }
     let batch = Array(new)
-    var vectors: [SentenceVector] = []
+    var embedded: [Clause] = []
     for start in stride(from: 0, to: batch.count, by: 2 * Self.batchClauses) {
       try Task.checkCancellation()
-      let texts = batch[start...].prefix(2 * Self.batchClauses).map(\.value.wording)
-      vectors += await blocking { [model] in model.vectors(of: texts) }
+      embedded += try await embed(batch[start...].prefix(2 * Self.batchClauses).map(\.value))
     }
     // A purge may have removed these reports meanwhile.
     guard scans.applied == applied else { return }
-    for ((key, clause), vector) in zip(batch, vectors) {
-      clauses[key] = Clause(vector: vector, sides: clause.sides)
-    }
+    for ((key, _), clause) in zip(batch, embedded) { clauses[key] = clause }
     for (done, keys) in read { done.keys = keys }
     firstWaiting = reports[firstWaiting...].firstIndex { $0.keys == nil } ?? reports.count
+  }
+
+  private func embed(_ affirmations: [Affirmation]) async throws -> [Clause] {
+    if listed == nil { listed = try await ListedMeanings(by: model) }
+    let applied = scans.applied
+    let (used, embedded) = await blocking { [model, lists, reader] in
+      let used = reader ?? FindingReader(ListedMeanings.findings, lists: lists)
+      let all = Array(used.findings.indices)
+      let vectors = model.vectors(of: affirmations.map(\.wording))
+      let embedded = zip(affirmations, vectors).map { clause, vector in
+        let verdicts = used.verdicts(on: all, in: [clause.wording])
+        return Clause(
+          vector: vector, sides: clause.sides, findings: all.filter { verdicts[$0] == .affirmed })
+      }
+      return (used, embedded)
+    }
+    if scans.applied == applied { reader = used }
+    return embedded
   }
 
   private static func key(of clause: Affirmation) -> Key {
@@ -166,10 +193,10 @@ actor MeaningIndex {
       answer.unembedded -= numbers.count
       candidates.append((number, keys))
     }
-    let (measures, proposals) = await blocking { [model, clauses, candidates] in
+    let (measures, proposals) = await blocking { [model, listed, clauses, candidates] in
       let keys = Set(candidates.lazy.flatMap(\.keys))
       let measures = query.findings.map {
-        Measure(of: $0, by: model, among: keys, clauses)
+        Measure(of: $0, by: model, listed, among: keys, clauses)
       }
       return (measures, Self.ranked(candidates, by: measures))
     }
@@ -225,18 +252,19 @@ actor MeaningIndex {
     private static let examples = 3
 
     init(
-      of finding: MeaningQuery.Finding, by model: any SentenceEmbedder, among keys: Set<Key>,
-      _ clauses: [Key: Clause]
+      of finding: MeaningQuery.Finding, by model: any SentenceEmbedder, _ listed: ListedMeanings?,
+      among keys: Set<Key>, _ clauses: [Key: Clause]
     ) {
       matches = finding.matches
       let vectors = model.vectors(of: finding.wordings.map(\.text))
+      let toListed = vectors.map { listed?.similarities(to: $0) ?? [] }
       var related: [(key: Key, vector: SentenceVector, similarity: Float)] = []
       for key in keys {
         guard let clause = clauses[key] else { continue }
         var best: Float = -1
-        for (wording, vector) in zip(finding.wordings, vectors)
-        where !wording.sides.contradicts(clause.sides) {
-          best = max(best, vector.similarity(to: clause.vector))
+        for at in vectors.indices where !finding.wordings[at].sides.contradicts(clause.sides) {
+          let own = vectors[at].similarity(to: clause.vector)
+          best = max(best, (own + clause.findings.reduce(own) { max($0, toListed[at][$1]) }) / 2)
         }
         if best >= model.leastSimilarity { related.append((key, clause.vector, best)) }
       }
