@@ -176,10 +176,10 @@ install_text_detector() {
 # Its download is ten times that of the other models, so only a release waits for it.
 install_sentence_model() {
   local file=${XDG_CACHE_HOME:-$HOME/.cache}/sfmedir/sentences.safetensors
-  if [ -e "$file" ]; then
-    install -m 644 "$file" "$1"
-  elif [ "$option" = --for-release ]; then
+  if [ "$option" = --for-release ]; then
     "$programs/sfmedir" admin model fetch --sentences --out "$1"
+  elif [ -e "$file" ]; then
+    install -m 644 "$file" "$1"
   else
     echo "sfmedir-model has no sentence model; 'sfmedir admin model fetch --sentences' gets it" >&2
   fi

@@ -14,6 +14,8 @@ struct LanguageRecognition {
   private static let telltaleWords = 2
   /// The most words of a text whose clauses are read in several languages.
   private static let shortTextWords = 24
+  /// The words of one or two letters that may stand beside a lone word.
+  private static let harmlessWords: Set = ["a", "an", "of", "in"]
 
   private static let scopes: [Language.Section] = [
     .excludes, .deniesFollowing, .deniesPreceding, .supposes, .supposesPreceding,
@@ -53,7 +55,11 @@ struct LanguageRecognition {
   /// Returns the affirmed places of the only word of a text that could be an unknown denial.
   /// Returns none if there are several such words, or signs of a language without lists.
   private func loneWords(in passage: Passage, _ readings: [Passage]) -> [Report.LoneWord] {
-    guard passage.words.count <= Self.shortTextWords else { return [] }
+    // Words of one or two letters are known by chance, as the Czech denial "ne" is in French.
+    let short = passage.words.filter { !$0.hasDigit && $0.text.utf8.count <= 2 }
+    guard passage.words.count <= Self.shortTextWords,
+      short.allSatisfy({ Self.harmlessWords.contains($0.text) })
+    else { return [] }
     let unknown = passage.words.indices.filter {
       !passage.words[$0].hasDigit && !passage.meanings[$0].isKnown
     }
@@ -71,7 +77,8 @@ struct LanguageRecognition {
     return clauses(passage).flatMap { found in
       let kept = found.affirmed.filter { at in affirmed.allSatisfy { $0.contains(at) } }
       return kept.filter(doubtful.contains).map {
-        Report.LoneWord(position: $0, clause: Clause(range: found.range, affirmed: kept))
+        Report.LoneWord(
+          stem: readings[0].meanings[$0].stem, clause: Clause(range: found.range, affirmed: kept))
       }
     }
   }

@@ -85,8 +85,13 @@ struct Passage {
     let stems = content.map { meanings[$0].stem }
     var added: [String] = []
     for (place, at) in content.enumerated() {
-      for synonym in meanings[at].synonyms where stems[place...].starts(with: synonym.stems) {
-        added += synonym.terms
+      for synonym in meanings[at].synonyms {
+        // "The heart is persistently enlarged".
+        let plain = content.dropFirst(place).lazy
+          .filter { $0 == at || !meanings[$0].isIn(.qualifiers) }.map { meanings[$0].stem }
+        if stems[place...].starts(with: synonym.stems) || plain.starts(with: synonym.stems) {
+          added += synonym.terms
+        }
       }
       added += meanings[at].parts.flatMap { [$0.stem] + $0.ownSynonyms.flatMap(\.terms) }
     }

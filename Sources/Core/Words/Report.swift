@@ -11,7 +11,8 @@ struct Report {
 
   /// An unknown word that could deny its neighbours, but that none of them denies.
   struct LoneWord {
-    let position: Int
+    /// The word's English stem.
+    let stem: String
     let clause: Clause
   }
 
@@ -57,14 +58,15 @@ struct Report {
     (isListed ? SearchTerms.Source.literal : .unlisted).line(words.map { passage.words[$0].text })
   }
 
-  /// Returns the terms by which a search finds a lone word, alone or with its neighbours.
+  /// Returns the terms by which a search finds a lone word, alone or with its neighbours. Its
+  /// beginning does not, because the word may end with a denial, as "tumorfri" does.
   func terms(of lone: LoneWord) -> SearchTerms {
     let texts = lone.clause.affirmed.map { passage.words[$0].text }
     return SearchTerms(
       runs: [
-        SearchTerms.Source.lone.line([passage.words[lone.position].text]),
+        SearchTerms.Source.lone.line([lone.stem]),
         SearchTerms.Source.besideLone.line(texts),
-      ], clauses: lines(of: [lone.position], as: .affirmed))
+      ])
   }
 
   /// Returns the terms of some words of one clause, as lines of ``SearchTerms/clauses``.

@@ -49,8 +49,9 @@ public struct WordQuery {
     }
     let stronger = Set([Verdict.affirmed, .suspected].prefix { !wanted.contains($0) })
     self = parsed(wanted.union(stronger))
-    // Nothing is known about the absence of a finding unless all reports were understood.
-    if !excluded.isEmpty {
+    // Nothing is known about the absence of a finding unless all reports were understood. The
+    // verdict `unknown` asks for just such reports.
+    if !excluded.isEmpty, requirements.isEmpty || !wanted.contains(.unknown) {
       requirements.append(Requirement(alternatives: [.phrase(SearchTerms.understood)]))
     }
     if !stronger.isEmpty {
@@ -243,17 +244,29 @@ public struct WordQuery {
     if admitted.contains(.unknown) {
       alternatives.append(written.count == 1 ? unlisted : .all([unlisted] + anywhere))
     }
-    if admitted.contains(.affirmed), (2...Self.wordsWithLone).contains(written.count) {
-      let lone = TermQuery.any(written.map { .phrase(SearchTerms.Source.lone.terms($0)) })
-      alternatives.append(
-        .all([lone] + written.map { .phrase(SearchTerms.Source.besideLone.terms($0)) }))
-    }
+    if admitted.contains(.affirmed) { alternatives += Self.asLoneWord(range, in: readings[0]) }
     let typed = range.map { readings[0].text(of: $0..<$0 + 1) }.joined(separator: " ")
     let isRun = range.last == range[0] + range.count - 1
     add(
       .any(alternatives),
       wordings: [isRun ? readings[0].text(of: range[0]..<range[0] + range.count) : typed])
     dependsOnDenials = true
+  }
+
+  /// Returns the condition that one word of a finding is a report's lone word, and that its clause
+  /// or a description has the others. Returns none for a finding of too many words.
+  private static func asLoneWord(_ range: [Int], in english: Passage) -> [TermQuery] {
+    let content = english.content(of: range)
+    guard (1...wordsWithLone).contains(content.count) else { return [] }
+    let lone = TermQuery.any(
+      content.map { .phrase(SearchTerms.Source.lone.terms([english.meanings[$0].stem])) })
+    let others = content.map { at in
+      TermQuery.any([
+        .phrase(SearchTerms.Source.besideLone.terms([english.words[at].text])),
+        .phrase(SearchTerms.Source.described.terms([english.meanings[at].stem])),
+      ])
+    }
+    return [content.count == 1 ? lone : .all([lone] + others)]
   }
 
   /// Returns the stems of a finding as phrases. If `withSynonyms` is true, each synonym is replaced

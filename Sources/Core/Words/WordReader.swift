@@ -91,10 +91,7 @@ public final class WordReader {
     var terms = SearchTerms()
     for report in parts {
       terms.runs.append(report.literal(report.passage.words.indices))
-      for lone in report.loneWords.map(report.terms) {
-        terms.runs += lone.runs
-        terms.clauses += lone.clauses
-      }
+      terms.runs += report.loneWords.flatMap { report.terms(of: $0).runs }
       for clause in report.clauses {
         terms.clauses += report.lines(of: clause.affirmed, as: .affirmed)
         terms.clauses += report.lines(of: clause.words(downTo: .suspected) ?? [], as: .suspected)

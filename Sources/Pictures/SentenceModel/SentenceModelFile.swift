@@ -35,9 +35,9 @@ public enum SentenceModelFile {
     init?(metadata: [String: String]) {
       guard let name = metadata["sentence_model"],
         let heads = Int(metadata["heads"] ?? ""), heads > 0,
-        let first = UInt8(metadata["first_position"] ?? ""),
-        let epsilon = Float(metadata["epsilon"] ?? ""), epsilon > 0,
-        let least = Float(metadata["least_similarity"] ?? ""), (0...1).contains(least)
+        let first = UInt8(metadata["first_position"] ?? "0"),
+        let epsilon = Float(metadata["epsilon"] ?? "1e-12"), epsilon > 0,
+        let least = Float(metadata["least_similarity"] ?? "0.5"), (0...1).contains(least)
       else { return nil }
       self.init(
         name: name, heads: heads, firstPosition: Int(first), epsilon: epsilon,

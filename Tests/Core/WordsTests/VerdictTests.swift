@@ -45,7 +45,9 @@ import Testing
 
   @Test(arguments: [
     ("Pneumothorax vyloucen.", "pneumothorax"), ("Takotsubo vyloucen.", "takotsubo"),
-    ("Geen takotsubo.", "takotsubo"), ("No takotsubo.", "takotsubo"),
+    ("Geen takotsubo.", "takotsubo"), ("Takotsubo: ne.", "takotsubo"),
+    ("Takotsubo: N", "takotsubo"), ("Sternum: pneumothorax vyloucen.", "pneumothorax"),
+    ("No takotsubo.", "takotsubo"),
     ("Pneumotorace.", "pneumotorace"), ("Очаг.", "очаг"),
   ])
   func aWordThatAnotherCouldDenyIsNotAffirmed(report: String, word: String) {
@@ -60,6 +62,8 @@ import Testing
   @Test(arguments: [
     ("The pulmonary vasculature is persistently enlarged.", "congestion"),
     ("The heart is borderline in size.", "cardiomegaly"),
+    ("The heart is significantly enlarged.", "cardiomegaly"),
+    ("There are diffusely increased interstitial markings.", "diffuse interstitial"),
     ("Fibrosis and collapse of the left upper lobe.", "atelectasis"),
   ])
   func aFindingIsAffirmedInItsUsualWordings(report: String, finding: String) {

@@ -123,6 +123,9 @@ import Testing
             "diff out/\($0).csv \(out)/\($0).csv"
           })
         try await new.expect("ls --files", "slice 3.dcm")
+        try await new.expect("findings ring --text halo")
+        try await new.expect("import \(out)", status: 1)
+        try await new.expect("findings ring", "halo")
         try await new.expect("label 2 grade=1")
         try await new.expect("label --import \(out)/manifest.csv", "labels of 1 series changed")
       }

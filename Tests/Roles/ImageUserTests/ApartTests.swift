@@ -92,6 +92,8 @@ private final class ThreeMeanings: SentenceEmbedder {
       try await list(.init(text: "effusion", verdicts: ["affirmed", "suspected"])).patients
         == ["match": "12", "unknown": "3"])
     #expect(try await fixture.patients(.init(text: "effusion", verdicts: ["suspected"])) == ["2"])
+    let unread = try await list(.init(text: "effusion, no cardiomegaly")).patients
+    #expect(unread == ["match": "1", "suspected": "2", "unknown": "3"])
     let absent = try await list(.init(patients: ["2", "3", "4"], text: "no effusion"))
     #expect(absent.patients == ["match": "4"])
     #expect(

@@ -18,8 +18,8 @@ package struct SiteTables {
 
   /// The site's erasures and tombstones.
   package var keptOut: [KeptOut] = []
-  /// The site's findings, of which the table has the saved ones.
-  package var findings: [FindingDefinition] = []
+  /// The site's findings, of which the table has the saved ones; nil if they are not known.
+  package var findings: [FindingDefinition]?
   package var retention = RetentionTables()
   /// The exported files, sorted by their digests.
   private let files: [(entry: FileEntry, metadata: FileMetadata)]
@@ -83,7 +83,7 @@ package struct SiteTables {
   package func write(to folder: String) throws {
     for (name, bytes) in texts { try Runtime.disk.write(bytes, to: "\(folder)/\(name)") }
     try KeptOutTable.write(keptOut, to: folder)
-    try FindingTable.write(findings, to: folder)
+    if let findings { try FindingTable.write(findings, to: folder) }
     try retention.write(to: folder)
   }
 

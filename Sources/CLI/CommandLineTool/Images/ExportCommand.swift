@@ -85,7 +85,7 @@ struct ExportCommand: ClusterCommand {
       } else {
         output.remark("the export lacks the erasures; upgrade all daemons, and export again")
       }
-      tables?.findings = try await findings(at: site)
+      tables?.findings = try await findings(at: site, output)
       let retention = try await RetentionTables(at: site, of: files)
       tables?.retention = retention
       if !retention.holds.isEmpty { try await warnOfHeldCopies(at: site, output) }
@@ -131,12 +131,13 @@ struct ExportCommand: ClusterCommand {
         + " lacks; 'sfmedir ls --removed' lists such files")
   }
 
-  private func findings(at site: Site) async throws -> [FindingDefinition] {
+  private func findings(at site: Site, _ output: Output) async throws -> [FindingDefinition]? {
     do { return try await site.findings(after: nil).definitions } catch let error as RPCError
       where [.unimplemented, .permissionDenied].contains(error.code)
     {
       // A daemon of level 1 knows no findings. The caller has the role that a later one needs.
-      return []
+      output.remark("the export lacks any saved findings; upgrade all daemons, and export again")
+      return nil
     }
   }
 

@@ -74,8 +74,11 @@ struct FilterOptions: ParsableArguments, CustomReflectable, Sendable {
     for verdict in [ApartReason.suspected, .unknown].map(\.rawValue) {
       filter.verdicts = [verdict]
       let request = ListSeriesRequest(filter: filter, limit: 1, withCounts: true)
-      // The command itself reports a daemon that fails. One that is too old leaves nothing apart.
-      guard let found = try? await site.list(request, showsGaps: true).counts else { return nil }
+      // The command itself reports a daemon that keeps failing.
+      guard let found = try? await site.list(request, showsGaps: true).counts else {
+        output.remark("the series that the words leave out were not counted; 'ls' lists them")
+        return nil
+      }
       counts[verdict] = JSONValue(found.series)
       total += found.series
     }

@@ -195,17 +195,30 @@ struct ImportCommand: ClusterCommand {
     return failures
   }
 
+  /// Saves findings, and switches listed ones off. It changes none that this site has saved.
   private func save(_ findings: [FindingDefinition], at cluster: ClusterConnection) async throws
     -> [CommandFailure]
   {
+    if findings.isEmpty { return [] }
+    let user = try cluster.site(.imageUser)
+    let present = try await during("asking for the findings") {
+      try await user.findings(after: nil).definitions
+    }
     var failures: [CommandFailure] = []
     for finding in findings {
+      let same = present.first { $0.name == FindingDefinition.name(from: finding.name) }
+      // This cluster may lack the campaign whose finding was switched off.
+      if (same?.words ?? "") == finding.words, finding.isOff || same?.source == "" { continue }
+      guard same?.source != "" else {
+        failures.append(
+          CommandFailure(
+            .someFailed, printable("this site has saved the finding '\(finding.name)' differently"),
+            advice: "change it with 'sfmedir findings', or delete its row of the table"))
+        continue
+      }
       do {
-        _ = try await cluster.site(.imageUser)
-          .findings(after: finding.isOff ? .remove(finding.name) : .save(finding))
+        _ = try await user.findings(after: finding.isOff ? .remove(finding.name) : .save(finding))
       } catch {
-        // This cluster may lack the campaign whose finding was switched off.
-        if finding.isOff, (error as? RPCError)?.code == .notFound { continue }
         let failure = CommandFailure(error, during: printable("saving '\(finding.name)'"))
         if failure.isUnanswered { throw failure }
         failures.append(failure)
