@@ -237,6 +237,7 @@ extension UserFixture {
         try Runtime.disk.write(bytes, to: path)
       }
       if damage == "deleted" { try Runtime.disk.removeTree(fixture.folder.path("cache")) }
+      fixture.user.cache.folder.removeExpired(at: .now + RecentEntries.life)
       #expect(try await fetchesForFile() > 0)
       #expect(try await fetchesForFile() == 0)
     }
@@ -321,6 +322,9 @@ extension UserFixture {
     await eventually { link.outage == nil }
     #expect(try await fixture.listing(.init()).asOfMilliseconds == 0)
     await workers.stop()
+    link.note(Contact.lost)
+    link.note(nil)
+    #expect(link.outage == nil)
     await fixture.stop()
   }
 
