@@ -87,7 +87,8 @@ def test_a_mosaic_is_compared_by_its_middle_tile(sites):
     found = _first(sites, _slice(tiles[3]))
     assert found["file_id"] in ids and found["similarity"] > 95
     assert np.array_equal(sites.python.pixels(ids[0]), grid + 1)
-    (left,) = sites.python.search(ids[0]).attrs["not_compared"].values()
+    with pytest.warns(UserWarning, match="mosaics"):
+        (left,) = sites.python.search(ids[0]).attrs["not_compared"].values()
     assert left["mosaic_tiles"] and not left["edges"]
 
 

@@ -4,6 +4,7 @@ import base64
 import http.server
 import json
 import re
+import shutil
 import ssl
 import threading
 
@@ -12,7 +13,16 @@ import pytest
 from PIL import Image
 from playwright.sync_api import expect
 
-from cluster.lab.harness import HOST, PROGRAMS, certificate, json_lines, run, wait_for
+from cluster.lab.harness import (
+    HOST,
+    PROGRAMS,
+    ROOT,
+    certificate,
+    json_lines,
+    noise_png,
+    run,
+    wait_for,
+)
 from cluster.lab.page.hospital import Hospital, settle, write_ct
 
 STANDARD = "facebook/dinov2-small"
@@ -140,6 +150,22 @@ def test_a_modality_changes_its_encoder_while_searches_stay_right(lab, chromium,
     page.goto(f"{hospital.url}/#health")
     expect(page.get_by_role("row", name="MR small")).to_be_visible()
     page.screenshot(path=options.out / "encoders-health.png", full_page=True)
+
+
+def test_a_search_says_that_its_encoder_cuts_off_the_edges(lab):
+    folder = lab.folder()
+    model, file = folder / "model", folder / "cutting.safetensors"
+    shutil.copytree(ROOT / "Tests/Pictures/SimilarityTests/Resources/tiny-encoder", model)
+    steps = {"image_processor_type": "BitImageProcessor", "size": 80, "crop_size": 70}
+    (model / "preprocessor_config.json").write_text(json.dumps(steps))
+    run(PROGRAMS / "sfmedir", "admin", "model", "fetch", model, "--as-published", "--out", file)
+    cluster = lab.cluster("--slaves", 3, "--masters", 1, "--no-web", "--encoder", file)
+    picture = noise_png(folder / "scan.png", 64)
+    cluster.command("upload", picture, "--wait")
+    assert cluster.command("query", picture)[-1]["not_compared"]["edges"]
+    assert not cluster.command("query", picture, "--robust")[-1]["not_compared"]["edges"]
+    shown = run(PROGRAMS / "sfmedir", "query", picture, "--config", cluster.config).stdout
+    assert "The encoder cuts off the edges" in shown
 
 
 def test_the_bench_compares_encoders_on_the_stored_reports(lab, encoder):

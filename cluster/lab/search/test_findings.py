@@ -108,6 +108,7 @@ def test_a_reader_saves_a_finding_and_sees_groups_and_cards(lab, encoder, chromi
     def look(view, name, selector):
         page.goto(f"{hospital.url}/#{view}")
         expect(page.locator(selector).first).to_be_visible()
+        page.locator(selector).first.scroll_into_view_if_needed()
         settle(page)
         page.screenshot(path=options.out / f"findings-{name}.png", full_page=True)
 
