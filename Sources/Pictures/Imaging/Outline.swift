@@ -85,12 +85,15 @@ struct Outline {
     let spans = (0..<columns).map { source($0, columns, width) }
     var means: [Float] = []
     for down in (0..<rows).map({ source($0, rows, height) }) {
-      var sums = [Int](repeating: 0, count: width)
+      // A picture has fewer than 2^16 rows, so these sums fit.
+      var sums = [UInt32](repeating: 0, count: width)
       sums.withUnsafeMutableBufferPointer { sums in
         samples.withUnsafeBufferPointer { samples in
-          for y in down { for x in 0..<width { sums[x] &+= Int(samples[y &* width &+ x]) } }
+          for y in down { for x in 0..<width { sums[x] &+= UInt32(samples[y &* width &+ x]) } }
         }
-        means += spans.map { Float(sums[$0].reduce(0, &+)) / Float($0.count * down.count) }
+        means += spans.map {
+          Float(sums[$0].reduce(0) { $0 &+ Int($1) }) / Float($0.count * down.count)
+        }
       }
     }
     return means

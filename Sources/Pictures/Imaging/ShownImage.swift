@@ -32,9 +32,17 @@ public struct ShownImage: Sendable, Equatable {
     let first = planes[0]
     var samples = first.samples
     if planes.count > 1 {
-      samples = [UInt16](repeating: 0, count: first.samples.count * planes.count)
-      for (channel, plane) in planes.enumerated() {
-        for (at, sample) in plane.samples.enumerated() { samples[3 * at + channel] = sample }
+      let count = first.samples.count
+      precondition(
+        planes.map(\.samples.count) == [count, count, count], "three planes of \(count) samples")
+      samples = [UInt16](unsafeUninitializedCapacity: 3 * count) { out, written in
+        let target = out
+        for (channel, plane) in planes.enumerated() {
+          plane.samples.withUnsafeBufferPointer {
+            for at in $0.indices { target[3 &* at &+ channel] = $0[at] }
+          }
+        }
+        written = 3 * count
       }
     }
     self.init(
@@ -45,7 +53,17 @@ public struct ShownImage: Sendable, Equatable {
   /// The channels of the picture, each as a grey picture.
   package var planes: [GrayImage] {
     if channels == 1 { return [gray] }
-    return (0..<3).map { channel in plane((0..<width * height).map { samples[3 * $0 + channel] }) }
+    let count = width * height
+    return (0..<3).map { channel in
+      plane(
+        [UInt16](unsafeUninitializedCapacity: count) { out, written in
+          let target = out
+          samples.withUnsafeBufferPointer {
+            for at in 0..<count { target[at] = $0[3 &* at &+ channel] }
+          }
+          written = count
+        })
+    }
   }
 
   /// The samples with 8 bits. 16-bit values are divided by 257 and rounded.
