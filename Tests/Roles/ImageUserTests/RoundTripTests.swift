@@ -30,12 +30,14 @@ import Testing
     @Sendable func work() async throws -> [[UInt8]] {
       switch job {
       case .files:
-        try await fixture.listing(.init(withFiles: true, ids: series)).files.map(\.fileID)
+        return try await fixture.listing(.init(withFiles: true, ids: series)).files.map(\.fileID)
       case .pseudonymisedFiles:
-        try await fixture.listing(.init(ids: series, pseudonymised: true)).files.map(\.fileID)
-      case .headersOfSeries: try await fixture.headers(GetHeadersRequest(fileIDs: series))
+        let reply = try await fixture.listing(
+          .init(ids: series, pseudonymised: true, withOmissions: true))
+        return files.filter((reply.files.map(\.fileID) + reply.omissions.map(\.fileID)).contains)
+      case .headersOfSeries: return try await fixture.headers(GetHeadersRequest(fileIDs: series))
       case .namedFiles:
-        try await fixture.listing(.init(ids: files)).series.compactMap(\.central?.fileID)
+        return try await fixture.listing(.init(ids: files)).series.compactMap(\.central?.fileID)
       }
     }
     let before = calls()

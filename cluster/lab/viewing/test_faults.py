@@ -111,21 +111,24 @@ def test_a_slow_master_and_a_short_cut_cause_no_stale_answer_and_no_failure(lab)
     link = Wan(lab, sites.cluster).hospital
     slices = series()
     ids = sites.upload(slices)
+
+    def is_stale():
+        return any(line.get("as_of_milliseconds") for line in sites.cluster.command("ls"))
+
     master = sites.cluster.pid("mcs-1")
     lab.callback(os.kill, master, signal.SIGCONT)
     os.kill(master, signal.SIGSTOP)
-    listing = in_background(sites.run, "ls")
+    listing = in_background(is_stale)
     time.sleep(1.8)
     os.kill(master, signal.SIGCONT)
-    code, _, messages = listing.result(60)
-    assert code == 0 and "as they were at" not in messages
+    assert not listing.result(60)
 
     link.drop_packets()
     download = in_background(sites.get, ids[3])
-    assert "as they were at" in sites.run("ls")[2]
+    assert is_stale()
     link.drop_packets(False)
     assert download.result(60) == encoded(slices[3])
-    assert "as they were at" not in sites.run("ls")[2]
+    assert not is_stale()
 
 
 def test_a_site_works_while_its_link_is_down(lab, chromium, options):
@@ -146,6 +149,8 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     assert set(pacs.send(sent)) == {0}
     sites.cluster.dev("up", "--restart", "mu-1", "--wait", 10, check=False)
     wait_for("a list after the restart", lambda: sites.run("ls")[0] == 0)
+    # A download outwaits a short cut.
+    assert sites.run("get", ids[-1], "-o", lab.root / "unseen")[0] == 69
     wait_for("the owner's outage", lambda: "no leading master" in sites.run(
         "label", ids[0], "a=b", "--timeout", 2)[2])
 
