@@ -123,6 +123,8 @@ public final class MasterLink: Sendable {
     if hasChanged { changes.signal() }
   }
 
+  var isCut: Bool { state.withLock { $0.cut != nil } }
+
   /// Whether the outage is only a cut of less than 3 seconds. A call that the site cannot answer by
   /// itself should not fail yet.
   public var isInDoubt: Bool { remainingDoubt > .zero }

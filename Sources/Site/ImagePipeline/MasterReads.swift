@@ -112,7 +112,7 @@ public struct MasterReads: Sendable {
   /// Whether any master answers within a second. A follower may still answer while there is no
   /// leader.
   public func reachesAnyMaster(within context: CallContext) async -> Bool {
-    guard let master = any else { return false }
+    guard let master = any, !link.isCut else { return false }
     let request = CompletionRequest(
       digits: String(repeating: "0", count: 32),
       maximumAgeMilliseconds: Outage.longest.wholeMilliseconds)
