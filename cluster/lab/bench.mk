@@ -44,7 +44,7 @@ doors: ## compare each door with Orthanc and restic; SERIES=a CT, DATA=mixed DIC
 
 sweep: export PYTHONPATH = $(CURDIR)/Clients/python:$(CURDIR)/Tests/Interop
 sweep: ## time all doors near, far and with buckets, and the roles' memory; SERIES=a CT, DATA=mixed DICOM
-	@cluster/install-dependencies.sh dcmtk
+	@cluster/install-dependencies.sh dcmtk orthanc
 	@cluster/python-environment.sh .build-lab/python cluster/lab/requirements.txt
 	@cluster/lab/conda-environment.sh .build-servers/minio minio-server
 	@$(PROGRAMS)

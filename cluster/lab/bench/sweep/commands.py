@@ -13,7 +13,7 @@ Words = Callable[[Site, Input], Sequence[object]]
 
 def _job(name: str, words: Words, inputs: Sequence[str] = (), reads: bool = False) -> Job:
     """The name has the first words of the command. A remark may follow after a comma."""
-    first = name.split(",")[0].split()
+    first = name.split(", ")[0].split()
     return Job(name, lambda site, one: site.command(*first, *words(site, one)), inputs, reads)
 
 
@@ -74,8 +74,9 @@ def _import(site: Site, _: Input) -> None:
     site.command("import", site.path())
 
 
-def _slaves(site: Site, _: Input) -> list[object]:
-    return [*site.cluster.folder.glob("config/scs-?.toml"), "--key", site.cluster.sheet]
+def _read_slaves(site: Site, *words: object) -> None:
+    slaves = site.cluster.folder.glob("config/scs-?.toml")
+    site.cluster.sfmedir(*words, *slaves, "--key", site.cluster.sheet)
 
 
 UPLOAD = Job("upload", _upload, ALL)
@@ -95,7 +96,7 @@ JOBS = [
     _job("label", lambda _, one: [*one.series_ids, "diagnosis=normal"], COUNTED),
     _job("label --import", lambda site, one: [label_table(site, one, "grade")], COUNTED),
     _job("label --export", lambda site, _: [site.path("labels.csv")]),
-    _job("history", _series, COUNTED),
+    _job("history", _series, ENDS),
     _plain("history --since 1h --all"),
     _job(
         "lists sweep, add",
@@ -129,10 +130,9 @@ JOBS = [
 ]
 # These jobs change the archive for good.
 LAST = [
-    Job("admin collection move", _move, COUNTED),
-    _job("check", _slaves),
-    _job("restore --files", lambda site, one: [site.path(), *_slaves(site, one)]),
-    _plain("admin node scrub scs-1 --wait"),
+    Job("admin collection move", _move, ["ct"]),
+    Job("check", lambda site, _: _read_slaves(site, "check")),
+    Job("restore --files", lambda site, _: _read_slaves(site, "restore", "--files", site.path())),
     _plain("admin keys rotate image"),
     _plain("admin keys rewrap --wait"),
     _job("rm", _series, ["mixed"]),

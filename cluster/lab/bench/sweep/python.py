@@ -32,11 +32,6 @@ def _merge(site: Site, one: Input) -> None:
     site.python.patients.split(studies[1])
 
 
-def _block(archive: sfmedir.Archive, one: Input) -> None:
-    archive.review.block(one.series_id)
-    archive.review.reset(one.series_id)
-
-
 def _finding(archive: sfmedir.Archive, _: Input) -> None:
     archive.findings.save("sweep", "nodule")
     archive.findings.cards()
@@ -68,8 +63,6 @@ JOBS = [
     _job("patients.show", lambda archive, one: archive.patients.show(one.head.PatientID), ENDS),
     _job("patients.doubts", lambda archive, _: archive.patients.doubts()),
     Job("Python patients.merge, and split", _merge, ["slice", "mr"], stores=True),
-    _job("review.pictures", lambda archive, one: archive.review.pictures(one.series_id), ENDS),
-    _job("review.block, and reset", _block, ENDS),
     _job("findings.save, cards and delete", _finding),
     Job(
         "Python upload",

@@ -13,8 +13,8 @@ from cluster.lab.bench.sweep.inputs import Input
 from cluster.lab.bench.sweep.processes import Processes
 from cluster.lab.buckets.servers import Proxy, Server
 from cluster.lab.dicom.web import http
-from cluster.lab.dicom.workstation import NO_DELAY
-from cluster.lab.harness import Failure, Lab, listens, wait_for
+from cluster.lab.dicom.workstation import Orthanc
+from cluster.lab.harness import Failure, Lab, wait_for
 from cluster.lab.viewing.wan import Wan
 
 ROUND_TRIP_SECONDS = 0.04
@@ -55,12 +55,7 @@ class Site:
         if setting == "far":
             wan: Any = Wan(lab, self.cluster)
             wan.hospital.seconds = wan.slaves.seconds = ROUND_TRIP_SECONDS
-        port = self.doors.station_port
-        self.station = lab.start(
-            *("/usr/bin/storescp", "--ignore", "--accept-all", "--promiscuous", port),
-            environment=NO_DELAY,
-            ready=lambda: listens(port),
-        )
+        self.station = Orthanc(lab, self.gateway, self.doors.station_port).process
         root, token = self.doors.sites.home
         self.python = self.doors.sites.python
         self._client = lab.enter_context(http(root.replace("/dicomweb", "/api"), token))
@@ -127,5 +122,5 @@ class Site:
             return
         shutil.rmtree(self.cluster.folder / "state/mu-1/cache", ignore_errors=True)
         self.cluster.dev("up", "--restart", "mu-1")
-        self.command("ls", "--limit", 1)
+        self.command("ls")
         self.api("GET", "cases", params={"limit": 1})
