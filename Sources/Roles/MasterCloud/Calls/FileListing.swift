@@ -14,6 +14,8 @@ struct FileListing: Sendable {
   /// The numbers of the named files of each named object. The number nil stands for all files.
   private typealias Selection = [ObjectID: Set<UInt32?>]
 
+  private static let objectsAtOnce = 4
+
   private var isOwner: Bool { context.identity.role == .imageOwner }
   private var listsRemoved: Bool { isOwner && request.removed }
 
@@ -27,6 +29,7 @@ struct FileListing: Sendable {
     var scanned = start
     var isScanning = selection == nil
     var reply = ListFilesReply()
+    var listed: [(bare: ObjectRecord, files: [RequestedFile])] = []
     var left = CallLimits.pageLimit(request.limit)
     var room = CallLimits.replyBytes
     while !reply.more {
@@ -44,9 +47,17 @@ struct FileListing: Sendable {
       let files = Array(all.first(fitting: room).prefix(left))
       room -= files.reduce(0) { $0 + $1.recordBytes }
       left -= files.count
-      let fits = reply.records.isEmpty || room >= 0 && !files.isEmpty
+      let fits = listed.isEmpty || room >= 0 && !files.isEmpty
       reply.more = !fits || files.count < all.count
-      if fits { reply.records.append(try await record(bare, with: files)) }
+      if fits { listed.append((bare, files)) }
+    }
+    // Only the descriptions that lie in the shadows are worth a task of their own.
+    let records = listed.filter { needsShadows($0.bare) }.loading(atOnce: Self.objectsAtOnce) {
+      try await described($0.files)
+    }
+    for (bare, files) in listed {
+      let complete = needsShadows(bare) ? try await records.next()?.1 : nil
+      reply.records.append(record(bare, with: complete ?? files))
     }
     return reply
   }
@@ -97,14 +108,18 @@ struct FileListing: Sendable {
     }
   }
 
-  private func record(_ bare: ObjectRecord, with files: [RequestedFile]) async throws
-    -> ObjectRecord
-  {
+  private func needsShadows(_ bare: ObjectRecord) -> Bool {
+    bare.fileCount > 1 || request.withRemainders
+  }
+
+  private func described(_ files: [RequestedFile]) async throws -> [RequestedFile] {
     var files = files
-    if bare.fileCount > 1 || request.withRemainders {
-      try await fetches.describeIfReadable(
-        &files, mayBeOld: request.maximumAgeMilliseconds > 0, within: context)
-    }
+    try await fetches.describeIfReadable(
+      &files, mayBeOld: request.maximumAgeMilliseconds > 0, within: context)
+    return files
+  }
+
+  private func record(_ bare: ObjectRecord, with files: [RequestedFile]) -> ObjectRecord {
     context.audit(files: files.map(\.file.fileID))
     let audience = queries.audience(of: context)
     var record = bare
