@@ -108,7 +108,8 @@ JOBS = [
     _job(
         "export --pseudonymised",
         lambda site, one: [site.path(), *one.series_ids],
-        SERIES,
+        # A head does not leave without a review.
+        ["frames", "ct"],
         reads=True,
     ),
     _job("export --all", lambda site, _: [site.path()], reads=True),
