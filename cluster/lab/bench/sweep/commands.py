@@ -116,7 +116,6 @@ JOBS = [
     Job("import, again", _import),
     Job("undo, of rm", _undo, COUNTED),
     _job("patient show", _study, ENDS),
-    Job("admin study withhold, and release", _withhold, ENDS),
     Job("admin hold, and its release", _hold, ENDS),
     _job("admin study send", lambda site, one: [*_study(site, one), "--to", STATION], SERIES, True),
     _job("admin why --verify", lambda _, one: [one.file_id], SERIES),
@@ -136,6 +135,8 @@ LAST = [
     Job("restore --files", lambda site, _: _read_slaves(site, "restore", "--files", site.path())),
     _plain("admin keys rotate image"),
     _plain("admin keys rewrap --wait"),
+    # An objection also reaches the copies with the same name and birth date.
+    Job("admin study withhold, and release", _withhold, ENDS),
     _job("rm", _series, ["mixed"]),
-    _job("rm --erase --wait", _study, ["mr"]),
+    _job("rm --erase --wait", _study, ["frames"]),
 ]
