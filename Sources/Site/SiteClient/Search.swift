@@ -99,28 +99,32 @@ package struct Search {
     }
     try await addCountsOfPatients(to: &rows)
     guard query.level == .instance else { return try await add(rows) }
-    let listed = rows.loading(mayEndEarly: true) { [library] in
-      try await library.instances(of: $0.series)
-    }
-    while !isFull, let (row, instances) = try await listed.next() {
-      try await add(instances, of: row)
-    }
-    try await take([])
+    try await add(instancesOf: rows)
   }
 
-  private mutating func add(_ all: [Instance], of row: Match) async throws {
-    try count(opened: 10)
+  private mutating func add(instancesOf series: [Match]) async throws {
     let number = query.values(of: .instanceNumber).first.flatMap { UInt32($0) }
-    // The catalogue has 0 also for a number that is absent or negative.
-    let instances = all.filter {
-      number == nil || $0.dicom.instanceNumber == number
+    let isNamed = !query.values(of: .instanceUID).isEmpty
+    let listed = series.loading(mayEndEarly: true) { [library] in
+      try await library.instances(of: $0.series)
     }
-    for start in stride(from: 0, to: instances.count, by: Self.rowsAtOnce) where !isFull {
-      try await add(
-        instances[start...].prefix(Self.rowsAtOnce).map {
-          Match(attributes: row.attributes.adding(instance: $0), series: row.series, instance: $0)
-        })
+    var rows: [Match] = []
+    while !isFull, let (row, instances) = try await listed.next() {
+      try count(opened: 10)
+      // The catalogue has 0 also for a number that is absent or negative.
+      for instance in instances where number == nil || instance.dicom.instanceNumber == number {
+        let attributes = row.attributes.adding(instance: instance)
+        rows.append(Match(attributes: attributes, series: row.series, instance: instance))
+        guard rows.count == Self.rowsAtOnce else { continue }
+        try await add(exchange(&rows, with: []))
+        if isFull { return }
+      }
+      // Small series share one call for their headers, unless these rows may end the search.
+      if isNamed || matches + rows.count > query.page.upperBound {
+        try await add(exchange(&rows, with: []))
+      }
     }
+    try await add(rows)
   }
 
   private mutating func addCountsOfPatients(to rows: inout [Match]) async throws {
