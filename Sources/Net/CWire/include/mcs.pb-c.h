@@ -80,7 +80,7 @@ struct  Sfmedir__V1__PutObjectHeader
   size_t n_replaces;
   Sfmedir__V1__RowVersion **replaces;
   /*
-   * Up to 32 small new objects instead of the other fields, from level 2 on. Their bytes follow
+   * Up to 32 small new objects instead of the other fields. Their bytes follow
    * each other in the bulk, with at most 4 MiB in all.
    */
   size_t n_group;
