@@ -3,7 +3,8 @@ enum NameRules {
   /// The standard library and packages call these through their protocols.
   private static let exempt: Set = [
     "customMirror", "debugDescription", "decrement", "defaultCompletionKind", "destroyCounter",
-    "allValueStrings", "defaultExecutor", "defaultValueDescription", "unownedExecutor",
+    "allValueStrings", "defaultExecutor", "defaultValueDescription", "makeAsyncIterator",
+    "unownedExecutor",
   ]
 
   private struct Declaration {

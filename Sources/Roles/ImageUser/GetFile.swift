@@ -43,21 +43,10 @@ extension ImageUser {
       defer { batch.memory?.leave() }
       ahead.start(after: batch, of: rest)
       for fetched in batch.files {
-        var opened: CaseFile
-        var metadata: FileMetadata
+        let opened: CaseFile
+        let metadata: FileMetadata
         do {
-          opened = try await access.open(fetched)
-          metadata = opened.metadata
-          if request.uncompressed,
-            metadata.dicom?.transferSyntax != TransferSyntax.explicitLittleEndian
-          {
-            let (file, memory) = try await InstanceService(user: self, context: call.context)
-              .uncompressed(opened)
-            opened.content = .whole(file)
-            opened.memory = memory
-            metadata.fileBytes = UInt64(file.count)
-            metadata.fileDigest = try await compute { sha256(file) }
-          }
+          (opened, metadata) = try await open(fetched, uncompressed: request.uncompressed, access)
         } catch  where rest.startIndex > 0 { return }
         defer { opened.memory?.leave() }
         let isAudited = rest.startIndex < unaudited
@@ -77,5 +66,22 @@ extension ImageUser {
         try await opened.content.forEachPiece { try await call.send(bulk: $0) }
       }
     }
+  }
+
+  /// Opens a file, and returns it with the metadata of the bytes that will be sent.
+  private func open(_ fetched: FetchedFile, uncompressed: Bool, _ access: CaseAccess) async throws
+    -> (CaseFile, FileMetadata)
+  {
+    var opened = try await access.open(fetched)
+    var metadata = opened.metadata
+    if uncompressed, metadata.dicom?.transferSyntax != TransferSyntax.explicitLittleEndian {
+      let (file, memory) = try await InstanceService(user: self, context: access.context)
+        .uncompressed(opened)
+      opened.content = .whole(file)
+      opened.memory = memory
+      metadata.fileBytes = UInt64(file.count)
+      metadata.fileDigest = try await compute { sha256(file) }
+    }
+    return (opened, metadata)
   }
 }

@@ -149,9 +149,7 @@ public final class ImageUser: Sendable {
     research = ResearchView(besides: indexPath, database: database, sources: sources)
     index = IndexKeeper(
       models: models, lists: wordLists, keys: keys, site: identity.site, path: indexPath,
-      database: database,
-      sources: sources, alarms: alarms, opener: opener,
-      link: link,
+      database: database, sources: sources, alarms: alarms, opener: opener, link: link,
       logger: logger, reports: LongReportSource(site: identity.site, rows: rows))
   }
 

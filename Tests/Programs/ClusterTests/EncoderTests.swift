@@ -85,7 +85,10 @@ extension EndToEndTests {
       try await cluster.restart(
         "mu-1", setting: "pooled_heads", to: "['\(folder.path("out/head.safetensors"))']")
       let query = try folder.write("query.png", TestEncoder.tinted(900))
-      #expect(try await cluster.admin.lines("query", query).last?["head"]?.text == "stain")
+      // The daemon offers no head until its index is complete again.
+      try await cluster.eventually {
+        try await cluster.admin.lines("query", query).last?["head"]?.text == "stain"
+      }
       #expect(try await cluster.require(["sfmedir status"]).contains("campaign h; 3 classes"))
 
       let learned = try await cluster.admin.ids("query", folder.path("participant-1s0/0.png"))[0]

@@ -112,11 +112,8 @@ extension UserFixture {
       objects.append(try await fixture.site.view(of: ids[number - 1]).id)
     }
     try await fixture.user.watch.ask(fixture.user.master, fixture.options)
-    for id in ids { _ = try await fixture.frame(.id(id.bytes)) }
-    await eventually {
-      let names = ((try? fixture.cachedFiles) ?? []).joined()
-      return objects.allSatisfy { names.contains($0.description) }
-    }
+    // A viewer would also read ahead, and so fill the cache at any later time.
+    for id in ids { _ = try await fixture.get(id.bytes) }
     let before = try fixture.cachedFiles
     try await fixture.network.erase([ids[0].bytes])
     let labels = try await fixture.site.view(of: ids[1]).record.rows.filter { $0.kind == .labels }
@@ -126,7 +123,7 @@ extension UserFixture {
     let kept = before.filter { $0.contains(objects[2].description) }
     #expect(try !kept.isEmpty && kept.count < before.count && Set(fixture.cachedFiles) == Set(kept))
     let fetches = fixture.fetches
-    _ = try await fixture.frame(.id(ids[2].bytes))
+    _ = try await fixture.get(ids[2].bytes)
     #expect(fixture.fetches == fetches)
     await fixture.stop()
   }
@@ -137,14 +134,13 @@ extension UserFixture {
     let erased = try await fixture.store(scan(1, patient: 1))
     let other = try await fixture.store(scan(2, patient: 2))
     try await fixture.user.watch.ask(fixture.user.master, fixture.options)
-    _ = try await fixture.frame(.id(other.bytes))
-    await eventually { ((try? fixture.cachedFiles) ?? []).contains { $0.contains(".record") } }
+    _ = try await fixture.get(other.bytes)
     _ = try await fixture.user.followMasters()
     let records = try fixture.cachedFiles.filter { $0.contains(".record") }
     for path in records { try Runtime.disk.write([0], to: path) }
     try await fixture.network.erase([erased.bytes])
     _ = try await fixture.user.purge(erasuresOf: ["main"])
-    #expect(records.allSatisfy(Runtime.disk.exists))
+    #expect(!records.isEmpty && records.allSatisfy(Runtime.disk.exists))
     await fixture.stop()
   }
 
@@ -152,8 +148,7 @@ extension UserFixture {
     let fixture = try await UserFixture.caching()
     let id = try await fixture.store(scan(1, patient: 1), labels: ["note": "old"])
     try await fixture.user.watch.ask(fixture.user.master, fixture.options)
-    _ = try await fixture.frame(.id(id.bytes))
-    await eventually { ((try? fixture.cachedFiles) ?? []).contains { $0.contains(".record") } }
+    _ = try await fixture.get(id.bytes)
     let labels = try await fixture.site.view(of: id).record.rows.filter { $0.kind == .labels }
     try await fixture.site.label(
       #require(Subject(labels.first?.id ?? [])), [Label(key: "note", value: "new")])
