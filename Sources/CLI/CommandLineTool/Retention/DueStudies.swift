@@ -7,7 +7,7 @@ import Terminal
 
 /// The studies that one decision erases, and their orders (docs/design/retention.md#the-erasure).
 struct DueStudies {
-  /// Those that have been due for longest come first.
+  /// The due studies, sorted by the day on which they became due, the earliest first.
   let studies: [StudyRetention]
   let orders: [ErasureOrder]
 

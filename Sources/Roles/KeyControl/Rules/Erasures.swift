@@ -46,7 +46,7 @@ extension KeyStoreContents {
     order.signature = try authority(at: now).key.signature(for: order.signedBytes)
     if order.unknownShadows, let site = state.heldSites.first {
       throw RPCError(
-        .underHold, "the site '\(site)' has a legal hold, and nobody knows whose these shadows are")
+        .underHold, "the site '\(site)' has a legal hold, and unknown shadows may be held too")
     }
     if order.wholeSite {
       guard !state.heldSites.contains(order.site) else {
