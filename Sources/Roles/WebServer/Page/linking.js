@@ -19,8 +19,10 @@ export class Linking {
   // `onWindow()` runs after each change of a window.
   constructor(query, result, onWindow) {
     Object.assign(this, { query, result, onWindow });
-    query.onChange = (what) => this.follow(what, query, result);
-    result.onChange = (what) => this.follow(what, result, query);
+    for (const what of Object.keys(COPIES)) {
+      query.on(what, () => this.follow(what, query, result));
+      result.on(what, () => this.follow(what, result, query));
+    }
     this.element = h(
       "div.group.linking",
       { role: "group", "aria-label": "Link both pictures" },

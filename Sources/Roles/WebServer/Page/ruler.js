@@ -19,7 +19,7 @@ export class Ruler {
     return `${digits} mm${picture.magnified ? " (projected)" : ""}`;
   }
 
-  paint(context, picture, { unit, left, top }) {
+  paint(context, picture, { unit, left, top }, colour = "#7fd1c7") {
     const ends = [this.from, this.to].map(({ x, y }) => [left + unit * x, top + unit * y]);
     const path = new Path2D(`M${ends.join("L")}`);
     for (const [x, y] of ends) path.rect(x - 2, y - 2, 4, 4);
@@ -31,8 +31,19 @@ export class Ruler {
     Object.assign(context, { strokeStyle: "#000", lineWidth: 4, lineJoin: "round" });
     context.stroke(path);
     context.strokeText(...label);
-    Object.assign(context, { strokeStyle: "#7fd1c7", fillStyle: "#7fd1c7", lineWidth: 1.5 });
+    Object.assign(context, { strokeStyle: colour, fillStyle: colour, lineWidth: 1.5 });
     context.stroke(path);
     context.fillText(...label);
   }
+}
+
+const KEPT = "#f2c14e";
+
+// Draws a kept ruler or box.
+export function paintMark(context, { kind, points: [x0, y0, x1, y1] }, picture, layout) {
+  if (kind === "ruler")
+    return new Ruler({ x: x0, y: y0 }, { x: x1, y: y1 }).paint(context, picture, layout, KEPT);
+  const { unit, left, top } = layout;
+  Object.assign(context, { strokeStyle: KEPT, lineWidth: 2 });
+  context.strokeRect(left + unit * x0, top + unit * y0, unit * (x1 - x0), unit * (y1 - y0));
 }

@@ -1,5 +1,5 @@
 // A viewport with a stack of slices and its tools. It shows a JPEG picture first, and fetches the
-// values when the reader turns to it.
+// values when the reader turns to it. docs/design/web.md describes what other views may call.
 import { button, failed, fill, h, joined, loading } from "/dom.js";
 import { Ruler } from "/ruler.js";
 import { Stack, preview, values, windowText } from "/stack.js";
@@ -37,7 +37,8 @@ const rounded = (value) =>
 const opposite = (letters) => [...letters].map((letter) => OPPOSITES[letter]).join("");
 
 export class Viewer {
-  // `onSearch(slice, box, window)` starts a search. Box and window may be null.
+  // `onSearch(slice, box, window)` starts a search. Box and window may be null. Without it, a
+  // drawn box only stays.
   constructor(name, onSearch) {
     Object.assign(this, { onSearch, stack: new Stack([]), index: 0, tool: "window" });
     this.canvas = h("canvas", {
@@ -45,8 +46,8 @@ export class Viewer {
       role: "application",
       "aria-label": `${name} picture`,
     });
-    this.onChange = () => {};
-    this.viewport = new Viewport(this.canvas, () => this.describe(), (what) => this.onChange(what));
+    Object.assign(this, { listeners: [], marks: [] });
+    this.viewport = new Viewport(this.canvas, () => this.describe(), (what) => this.emit(what));
     this.caption = h("figcaption");
     this.banner = h("p.banner", { hidden: true });
     this.cover = h("div.cover");
@@ -100,11 +101,70 @@ export class Viewer {
     );
   }
 
+  // The events are Scroll, Window, Zoom, Picture (a slice has appeared) and Mark (`drawn` is new).
+  on(name, listener) {
+    this.listeners.push({ name, listener });
+  }
+
+  emit(what) {
+    for (const { name, listener } of this.listeners) if (name === what) listener(this);
+  }
+
+  // What the reader sees, as plain JSON.
+  get view() {
+    const { source, frame, tile } = this.slice ?? {};
+    const { chosen: window, isInverted, scale: zoom, x, y } = this.viewport;
+    return { source, frame, tile, window, isInverted, zoom, x, y };
+  }
+
+  // Takes any part of a `view`, and sends no event but Picture.
+  setView(view) {
+    const { source, window, isInverted, zoom, x, y } = { ...this.view, ...view };
+    const index = view.index ?? (view.source ? this.stack.indexOf(view) : this.index);
+    if ("index" in view || this.stack.slices[index]?.source === source) this.turnTo(index);
+    if (view.window || view.isInverted) this.wake();
+    this.viewport.set({ window, isInverted, zoom, x, y });
+  }
+
+  // The reader's ruler or box, or null.
+  get drawn() {
+    const { ruler, box, picture } = this.viewport;
+    if (!picture || !(ruler || box)) return null;
+    const { source, frame, tile } = this.slice;
+    const place = { source, frame: frame || picture.frame, tile };
+    if (box && (!ruler || this.tool === "box")) {
+      const points = [box.x, box.y, box.x + box.width, box.y + box.height];
+      return { kind: "box", ...place, points, text: "" };
+    }
+    const points = [ruler.from.x, ruler.from.y, ruler.to.x, ruler.to.y];
+    return { kind: "ruler", ...place, points, text: ruler.text(picture) };
+  }
+
+  clearDrawn() {
+    this.viewport.box = this.viewport.ruler = null;
+    this.viewport.draw();
+  }
+
+  // Kept rulers and boxes, in the form of `drawn`. Each appears on its own slice.
+  setMarks(marks) {
+    this.marks = marks;
+    this.placeMarks();
+  }
+
+  placeMarks() {
+    const { viewport } = this;
+    const source = this.stack.slices[this.shownIndex]?.source;
+    const isHere = (mark) =>
+      mark.source === source && (mark.frame || 1) === viewport.picture?.frame;
+    viewport.marks = this.marks.filter(isHere);
+    viewport.draw();
+  }
+
   // Shows a slice before its series is known. Null shows nothing.
   start(slice, box = null) {
     this.play(false);
     this.stack.wanted = [];
-    Object.assign(this, { found: slice, isAwake: false, pointer: null });
+    Object.assign(this, { found: slice, isAwake: false, pointer: null, marks: [] });
     this.viewport.box = box;
     this.viewport.reset(slice?.window);
     this.viewport.show(null);
@@ -138,8 +198,8 @@ export class Viewer {
 
   reset() {
     this.viewport.reset(this.isHounsfield ? this.found?.window : null);
-    this.onChange("Zoom");
-    this.onChange("Window");
+    this.emit("Zoom");
+    this.emit("Window");
   }
 
   wake() {
@@ -149,12 +209,17 @@ export class Viewer {
   }
 
   go(index) {
+    if (this.turnTo(index)) this.emit("Scroll");
+  }
+
+  // Returns whether that is another slice.
+  turnTo(index) {
     const next = Math.min(Math.max(index, 0), this.stack.slices.length - 1);
-    if (next === this.index || !this.slice) return;
+    if (next === this.index || !this.slice) return false;
     Object.assign(this, { index: next, isAwake: true });
     this.viewport.box = this.viewport.ruler = null;
     this.load();
-    this.onChange("Scroll");
+    return true;
   }
 
   // Goes to the slice of a label, and draws its box. A search from here then compares that box.
@@ -199,6 +264,8 @@ export class Viewer {
       this.viewport.chosen = null;
     fill(this.cover);
     this.viewport.show(picture);
+    this.placeMarks();
+    this.emit("Picture");
     if (this.stack.slices.length > 1 || picture.frames < 2) return;
     const { source } = this.found;
     const count = { length: Math.min(picture.frames, 10_000) };
@@ -239,7 +306,7 @@ export class Viewer {
   async search() {
     const { slice } = this;
     await slice?.keep?.();
-    if (slice) this.onSearch(slice, this.viewport.box, this.hounsfieldWindow);
+    if (slice) this.onSearch?.(slice, this.viewport.box, this.hounsfieldWindow);
   }
 
   // Writes what belongs to the drawn picture.
@@ -300,11 +367,13 @@ export class Viewer {
     canvas.onpointerup = canvas.onpointercancel = (event) => {
       const { tool, first } = this.drag ?? {};
       this.drag = null;
+      if (tool === "ruler" && viewport.ruler) this.emit("Mark");
       if (tool !== "box" || event.type !== "pointerup") return;
       const sides = [event.clientX - first.clientX, event.clientY - first.clientY].map(Math.abs);
-      if (Math.min(...sides) > 8) return this.search();
-      viewport.box = null;
+      if (Math.min(...sides) <= 8) viewport.box = null;
       viewport.draw();
+      this.emit("Mark");
+      if (viewport.box) this.search();
     };
     canvas.onwheel = (event) => {
       if (!event.ctrlKey && this.stack.slices.length < 2) return;
@@ -340,7 +409,9 @@ export class Viewer {
     if (!action) return;
     event.preventDefault();
     this.wake();
+    const before = JSON.stringify(this.drawn);
     action();
+    if (JSON.stringify(this.drawn) !== before) this.emit("Mark");
   }
 
   action({ key, shiftKey }) {
@@ -367,8 +438,7 @@ export class Viewer {
       m: () => this.startRuler(),
       enter: () => this.search(),
       escape: () => {
-        viewport.box = viewport.ruler = null;
-        viewport.draw();
+        this.clearDrawn();
         this.useTool("window");
       },
     }[key.toLowerCase()];

@@ -1,12 +1,13 @@
 // Draws a picture on a canvas, with window, zoom and pan. Positions in the picture are in its
 // displayed pixels, which are square.
+import { paintMark } from "/ruler.js";
 
 const clamp = (value, low, high) => Math.min(high, Math.max(low, value));
 
 export class Viewport {
   // `onDraw` runs after each drawing, and `onChange(what)` after a new window, zoom or pan.
   constructor(canvas, onDraw, onChange) {
-    Object.assign(this, { canvas, onDraw, onChange, picture: null, box: null });
+    Object.assign(this, { canvas, onDraw, onChange, picture: null, box: null, marks: [] });
     this.reset();
     new ResizeObserver(() => this.draw()).observe(canvas);
   }
@@ -22,6 +23,12 @@ export class Viewport {
     Object.assign(this, { chosen, scale: 1, x: 0, y: 0, isInverted: false, rendered: null });
     this.ruler = null;
     this.draw();
+  }
+
+  // `x` and `y` move the picture from the middle, in shares of its width and height.
+  set({ window, isInverted, zoom, x, y }) {
+    Object.assign(this, { chosen: window, isInverted, scale: clamp(zoom, 0.5, 30), x, y });
+    this.show(this.picture);
   }
 
   // The reader's window, or else that of the file.
@@ -60,8 +67,10 @@ export class Viewport {
 
   // In pixels of the page.
   pan(right, down) {
-    this.x += right / this.scale;
-    this.y += down / this.scale;
+    if (!this.picture) return;
+    const { unit } = this.layout;
+    this.x += right / unit / this.picture.display_width;
+    this.y += down / unit / this.picture.display_height;
     this.draw();
     this.onChange("Zoom");
   }
@@ -73,8 +82,8 @@ export class Viewport {
     const unit = this.scale * Math.min(clientWidth / width, clientHeight / height);
     return {
       unit,
-      left: (clientWidth - unit * width) / 2 + this.x * this.scale,
-      top: (clientHeight - unit * height) / 2 + this.y * this.scale,
+      left: (clientWidth - unit * width) / 2 + this.x * unit * width,
+      top: (clientHeight - unit * height) / 2 + this.y * unit * height,
     };
   }
 
@@ -147,6 +156,7 @@ export class Viewport {
       unit * picture.display_width,
       unit * picture.display_height,
     );
+    for (const mark of this.marks) paintMark(context, mark, picture, this.layout);
     this.ruler?.paint(context, picture, this.layout);
     if (!box) return;
     Object.assign(context, { strokeStyle: "#7fd1c7", lineWidth: 2 });
