@@ -193,6 +193,12 @@ void   sfmedir__v1__frame_reply__init
   static const Sfmedir__V1__FrameReply init_value = SFMEDIR__V1__FRAME_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__kept_view__init
+                     (Sfmedir__V1__KeptView         *message)
+{
+  static const Sfmedir__V1__KeptView init_value = SFMEDIR__V1__KEPT_VIEW__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__case_list_entry__init
                      (Sfmedir__V1__CaseListEntry         *message)
 {
@@ -3327,7 +3333,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_query__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[10] =
 {
   {
     "id",
@@ -3437,11 +3443,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "purpose",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, purpose),
+    &sfmedir__v1__purpose__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_frame_request__field_indices_by_name[] = {
   5,   /* field[5] = as_png */
   2,   /* field[2] = frame_number */
   0,   /* field[0] = id */
+  9,   /* field[9] = purpose */
   6,   /* field[6] = quality */
   1,   /* field[1] = query_id */
   3,   /* field[3] = side */
@@ -3449,10 +3468,11 @@ static const unsigned sfmedir__v1__get_frame_request__field_indices_by_name[] = 
   8,   /* field[8] = window_width */
   4,   /* field[4] = with_values */
 };
-static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 110, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
 {
@@ -3462,14 +3482,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
   "Sfmedir__V1__GetFrameRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFrameRequest),
-  9,
+  10,
   sfmedir__v1__get_frame_request__field_descriptors,
   sfmedir__v1__get_frame_request__field_indices_by_name,
-  1,  sfmedir__v1__get_frame_request__number_ranges,
+  2,  sfmedir__v1__get_frame_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_frame_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptors[11] =
 {
   {
     "size_bytes",
@@ -3591,6 +3611,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_for_research",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, is_for_research),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__frame_reply__field_indices_by_name[] = {
   4,   /* field[4] = bits */
@@ -3601,13 +3633,15 @@ static const unsigned sfmedir__v1__frame_reply__field_indices_by_name[] = {
   7,   /* field[7] = frame_number */
   8,   /* field[8] = frames */
   2,   /* field[2] = height */
+  10,   /* field[10] = is_for_research */
   0,   /* field[0] = size_bytes */
   1,   /* field[1] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__frame_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__frame_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 110, 10 },
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor =
 {
@@ -3617,14 +3651,143 @@ const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor =
   "Sfmedir__V1__FrameReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FrameReply),
-  10,
+  11,
   sfmedir__v1__frame_reply__field_descriptors,
   sfmedir__v1__frame_reply__field_indices_by_name,
-  1,  sfmedir__v1__frame_reply__number_ranges,
+  2,  sfmedir__v1__frame_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__frame_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__kept_view__field_descriptors[8] =
+{
+  {
+    "window_center",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, window_center),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_width",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, window_width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_inverted",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, is_inverted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "zoom",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, zoom),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "x",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, x),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "y",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, y),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "tile",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, tile),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "boxes",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptView, n_boxes),
+    offsetof(Sfmedir__V1__KeptView, boxes),
+    &sfmedir__v1__picture_region__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__kept_view__field_indices_by_name[] = {
+  7,   /* field[7] = boxes */
+  2,   /* field[2] = is_inverted */
+  6,   /* field[6] = tile */
+  0,   /* field[0] = window_center */
+  1,   /* field[1] = window_width */
+  4,   /* field[4] = x */
+  5,   /* field[5] = y */
+  3,   /* field[3] = zoom */
+};
+static const ProtobufCIntRange sfmedir__v1__kept_view__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__kept_view__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptView",
+  "KeptView",
+  "Sfmedir__V1__KeptView",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeptView),
+  8,
+  sfmedir__v1__kept_view__field_descriptors,
+  sfmedir__v1__kept_view__field_indices_by_name,
+  1,  sfmedir__v1__kept_view__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__kept_view__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descriptors[5] =
 {
   {
     "file_id",
@@ -3674,17 +3837,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "view",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseListEntry, view),
+    &sfmedir__v1__kept_view__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__case_list_entry__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
   1,   /* field[1] = frame_number */
   2,   /* field[2] = label */
   3,   /* field[3] = note */
+  4,   /* field[4] = view */
 };
-static const ProtobufCIntRange sfmedir__v1__case_list_entry__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__case_list_entry__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 110, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor =
 {
@@ -3694,10 +3871,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor =
   "Sfmedir__V1__CaseListEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CaseListEntry),
-  4,
+  5,
   sfmedir__v1__case_list_entry__field_descriptors,
   sfmedir__v1__case_list_entry__field_indices_by_name,
-  1,  sfmedir__v1__case_list_entry__number_ranges,
+  2,  sfmedir__v1__case_list_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__case_list_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3842,7 +4019,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_lists_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[9] =
 {
   {
     "list_id",
@@ -3940,6 +4117,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "order",
+    110,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ChangeListRequest, n_order),
+    offsetof(Sfmedir__V1__ChangeListRequest, order),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] = {
   6,   /* field[6] = author */
@@ -3948,13 +4137,15 @@ static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] 
   2,   /* field[2] = delete_list */
   0,   /* field[0] = list_id */
   3,   /* field[3] = name */
+  8,   /* field[8] = order */
   4,   /* field[4] = put */
   5,   /* field[5] = remove */
 };
-static const ProtobufCIntRange sfmedir__v1__change_list_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__change_list_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 110, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
 {
@@ -3964,10 +4155,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
   "Sfmedir__V1__ChangeListRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ChangeListRequest),
-  8,
+  9,
   sfmedir__v1__change_list_request__field_descriptors,
   sfmedir__v1__change_list_request__field_indices_by_name,
-  1,  sfmedir__v1__change_list_request__number_ranges,
+  2,  sfmedir__v1__change_list_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__change_list_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

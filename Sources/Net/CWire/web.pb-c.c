@@ -37,6 +37,12 @@ void   sfmedir__v1__admit_request__init
   static const Sfmedir__V1__AdmitRequest init_value = SFMEDIR__V1__ADMIT_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__study_link__init
+                     (Sfmedir__V1__StudyLink         *message)
+{
+  static const Sfmedir__V1__StudyLink init_value = SFMEDIR__V1__STUDY_LINK__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__web_login__init
                      (Sfmedir__V1__WebLogin         *message)
 {
@@ -53,6 +59,12 @@ void   sfmedir__v1__person_logins__init
                      (Sfmedir__V1__PersonLogins         *message)
 {
   static const Sfmedir__V1__PersonLogins init_value = SFMEDIR__V1__PERSON_LOGINS__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__open_study_link__init
+                     (Sfmedir__V1__OpenStudyLink         *message)
+{
+  static const Sfmedir__V1__OpenStudyLink init_value = SFMEDIR__V1__OPEN_STUDY_LINK__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__web_status_reply__init
@@ -355,7 +367,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__service_account__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__service_account__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__admit_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__admit_request__field_descriptors[3] =
 {
   {
     "provider",
@@ -381,15 +393,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__admit_request__field_descript
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "study_links",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__AdmitRequest, subject_case),
+    offsetof(Sfmedir__V1__AdmitRequest, study_links),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__admit_request__field_indices_by_name[] = {
   1,   /* field[1] = account */
   0,   /* field[0] = provider */
+  2,   /* field[2] = study_links */
 };
-static const ProtobufCIntRange sfmedir__v1__admit_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__admit_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 110, 2 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__admit_request__descriptor =
 {
@@ -399,14 +425,104 @@ const ProtobufCMessageDescriptor sfmedir__v1__admit_request__descriptor =
   "Sfmedir__V1__AdmitRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__AdmitRequest),
-  2,
+  3,
   sfmedir__v1__admit_request__field_descriptors,
   sfmedir__v1__admit_request__field_indices_by_name,
-  1,  sfmedir__v1__admit_request__number_ranges,
+  2,  sfmedir__v1__admit_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__admit_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__study_link__field_descriptors[5] =
+{
+  {
+    "study_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyLink, study_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_id",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyLink, patient_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "code_digest",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyLink, code_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "visit_key",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyLink, visit_key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "permission",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyLink, permission),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__study_link__field_indices_by_name[] = {
+  2,   /* field[2] = code_digest */
+  1,   /* field[1] = patient_id */
+  4,   /* field[4] = permission */
+  0,   /* field[0] = study_id */
+  3,   /* field[3] = visit_key */
+};
+static const ProtobufCIntRange sfmedir__v1__study_link__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__study_link__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StudyLink",
+  "StudyLink",
+  "Sfmedir__V1__StudyLink",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StudyLink),
+  5,
+  sfmedir__v1__study_link__field_descriptors,
+  sfmedir__v1__study_link__field_indices_by_name,
+  1,  sfmedir__v1__study_link__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__study_link__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[16] =
 {
   {
     "kind",
@@ -576,6 +692,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "study_link",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebLogin, study_link),
+    &sfmedir__v1__study_link__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wrong_codes",
+    111,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebLogin, wrong_codes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
   5,   /* field[5] = created_at */
@@ -590,14 +730,17 @@ static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
   11,   /* field[11] = parent */
   2,   /* field[2] = person */
   9,   /* field[9] = purpose */
+  14,   /* field[14] = study_link */
   3,   /* field[3] = title */
   6,   /* field[6] = used_at */
+  15,   /* field[15] = wrong_codes */
 };
-static const ProtobufCIntRange sfmedir__v1__web_login__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__web_login__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 20, 13 },
-  { 0, 14 }
+  { 110, 14 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
 {
@@ -607,14 +750,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
   "Sfmedir__V1__WebLogin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WebLogin),
-  14,
+  16,
   sfmedir__v1__web_login__field_descriptors,
   sfmedir__v1__web_login__field_indices_by_name,
-  2,  sfmedir__v1__web_login__number_ranges,
+  3,  sfmedir__v1__web_login__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__web_login__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__web_state__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__web_state__field_descriptors[3] =
 {
   {
     "provider",
@@ -640,15 +783,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__web_state__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "link_permission",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebState, link_permission),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__web_state__field_indices_by_name[] = {
+  2,   /* field[2] = link_permission */
   1,   /* field[1] = logins */
   0,   /* field[0] = provider */
 };
-static const ProtobufCIntRange sfmedir__v1__web_state__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__web_state__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 110, 2 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__web_state__descriptor =
 {
@@ -658,10 +815,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__web_state__descriptor =
   "Sfmedir__V1__WebState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WebState),
-  2,
+  3,
   sfmedir__v1__web_state__field_descriptors,
   sfmedir__v1__web_state__field_indices_by_name,
-  1,  sfmedir__v1__web_state__number_ranges,
+  2,  sfmedir__v1__web_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__web_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -755,7 +912,110 @@ const ProtobufCMessageDescriptor sfmedir__v1__person_logins__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__person_logins__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__web_status_reply__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__open_study_link__field_descriptors[6] =
+{
+  {
+    "link_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenStudyLink, link_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "person",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenStudyLink, person),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "recipient",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenStudyLink, recipient),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenStudyLink, study_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ends_at_milliseconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenStudyLink, ends_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wrong_codes",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenStudyLink, wrong_codes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__open_study_link__field_indices_by_name[] = {
+  4,   /* field[4] = ends_at_milliseconds */
+  0,   /* field[0] = link_id */
+  1,   /* field[1] = person */
+  2,   /* field[2] = recipient */
+  3,   /* field[3] = study_id */
+  5,   /* field[5] = wrong_codes */
+};
+static const ProtobufCIntRange sfmedir__v1__open_study_link__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__open_study_link__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.OpenStudyLink",
+  "OpenStudyLink",
+  "Sfmedir__V1__OpenStudyLink",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__OpenStudyLink),
+  6,
+  sfmedir__v1__open_study_link__field_descriptors,
+  sfmedir__v1__open_study_link__field_indices_by_name,
+  1,  sfmedir__v1__open_study_link__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__open_study_link__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__web_status_reply__field_descriptors[6] =
 {
   {
     "url",
@@ -805,17 +1065,44 @@ static const ProtobufCFieldDescriptor sfmedir__v1__web_status_reply__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "allows_study_links",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebStatusReply, allows_study_links),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_links",
+    111,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__WebStatusReply, n_study_links),
+    offsetof(Sfmedir__V1__WebStatusReply, study_links),
+    &sfmedir__v1__open_study_link__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__web_status_reply__field_indices_by_name[] = {
+  4,   /* field[4] = allows_study_links */
   2,   /* field[2] = people */
   1,   /* field[1] = provider */
+  5,   /* field[5] = study_links */
   3,   /* field[3] = token */
   0,   /* field[0] = url */
 };
-static const ProtobufCIntRange sfmedir__v1__web_status_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__web_status_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 110, 4 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__web_status_reply__descriptor =
 {
@@ -825,14 +1112,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__web_status_reply__descriptor =
   "Sfmedir__V1__WebStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WebStatusReply),
-  4,
+  6,
   sfmedir__v1__web_status_reply__field_descriptors,
   sfmedir__v1__web_status_reply__field_indices_by_name,
-  1,  sfmedir__v1__web_status_reply__number_ranges,
+  2,  sfmedir__v1__web_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__web_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__end_logins_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__end_logins_request__field_descriptors[4] =
 {
   {
     "person",
@@ -858,15 +1145,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__end_logins_request__field_des
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "study_links",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__EndLoginsRequest, target_case),
+    offsetof(Sfmedir__V1__EndLoginsRequest, study_links),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_link",
+    111,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__EndLoginsRequest, target_case),
+    offsetof(Sfmedir__V1__EndLoginsRequest, study_link),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__end_logins_request__field_indices_by_name[] = {
   0,   /* field[0] = person */
   1,   /* field[1] = provider */
+  3,   /* field[3] = study_link */
+  2,   /* field[2] = study_links */
 };
-static const ProtobufCIntRange sfmedir__v1__end_logins_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__end_logins_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 110, 2 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__end_logins_request__descriptor =
 {
@@ -876,10 +1190,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__end_logins_request__descriptor =
   "Sfmedir__V1__EndLoginsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__EndLoginsRequest),
-  2,
+  4,
   sfmedir__v1__end_logins_request__field_descriptors,
   sfmedir__v1__end_logins_request__field_indices_by_name,
-  1,  sfmedir__v1__end_logins_request__number_ranges,
+  2,  sfmedir__v1__end_logins_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__end_logins_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -921,7 +1235,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__end_logins_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__end_logins_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__login_kind__enum_values_by_number[6] =
+static const ProtobufCEnumValue sfmedir__v1__login_kind__enum_values_by_number[8] =
 {
   { "LOGIN_KIND_UNSPECIFIED", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED", 0 },
   { "LOGIN_KIND_LINK", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LINK", 1 },
@@ -929,18 +1243,22 @@ static const ProtobufCEnumValue sfmedir__v1__login_kind__enum_values_by_number[6
   { "LOGIN_KIND_TOKEN", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_TOKEN", 3 },
   { "LOGIN_KIND_REVOCATION", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_REVOCATION", 4 },
   { "LOGIN_KIND_LAST_LOGIN", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LAST_LOGIN", 5 },
+  { "LOGIN_KIND_STUDY_LINK", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_STUDY_LINK", 110 },
+  { "LOGIN_KIND_WRONG_CODES", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_WRONG_CODES", 111 },
 };
 static const ProtobufCIntRange sfmedir__v1__login_kind__value_ranges[] = {
-{0, 0},{0, 6}
+{0, 0},{110, 6},{0, 8}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__login_kind__enum_values_by_name[6] =
+static const ProtobufCEnumValueIndex sfmedir__v1__login_kind__enum_values_by_name[8] =
 {
   { "LOGIN_KIND_LAST_LOGIN", 5 },
   { "LOGIN_KIND_LINK", 1 },
   { "LOGIN_KIND_REVOCATION", 4 },
   { "LOGIN_KIND_SESSION", 2 },
+  { "LOGIN_KIND_STUDY_LINK", 6 },
   { "LOGIN_KIND_TOKEN", 3 },
   { "LOGIN_KIND_UNSPECIFIED", 0 },
+  { "LOGIN_KIND_WRONG_CODES", 7 },
 };
 const ProtobufCEnumDescriptor sfmedir__v1__login_kind__descriptor =
 {
@@ -949,11 +1267,11 @@ const ProtobufCEnumDescriptor sfmedir__v1__login_kind__descriptor =
   "LoginKind",
   "Sfmedir__V1__LoginKind",
   "sfmedir.v1",
-  6,
+  8,
   sfmedir__v1__login_kind__enum_values_by_number,
-  6,
+  8,
   sfmedir__v1__login_kind__enum_values_by_name,
-  1,
+  2,
   sfmedir__v1__login_kind__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

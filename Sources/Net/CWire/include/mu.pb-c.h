@@ -48,6 +48,7 @@ typedef struct Sfmedir__V1__KeepQueryHeader Sfmedir__V1__KeepQueryHeader;
 typedef struct Sfmedir__V1__KeptQuery Sfmedir__V1__KeptQuery;
 typedef struct Sfmedir__V1__GetFrameRequest Sfmedir__V1__GetFrameRequest;
 typedef struct Sfmedir__V1__FrameReply Sfmedir__V1__FrameReply;
+typedef struct Sfmedir__V1__KeptView Sfmedir__V1__KeptView;
 typedef struct Sfmedir__V1__CaseListEntry Sfmedir__V1__CaseListEntry;
 typedef struct Sfmedir__V1__CaseList Sfmedir__V1__CaseList;
 typedef struct Sfmedir__V1__GetListsRequest Sfmedir__V1__GetListsRequest;
@@ -1184,6 +1185,11 @@ struct  Sfmedir__V1__GetFrameRequest
    * The width of the window, as the bits of a float64. 0: use the window of the file.
    */
   uint64_t window_width;
+  /*
+   * What a stored frame is wanted for. A caller who states research must refuse a reply without
+   * `is_for_research`.
+   */
+  Sfmedir__V1__Purpose purpose;
   Sfmedir__V1__GetFrameRequest__PictureCase picture_case;
   union {
     ProtobufCBinaryData id;
@@ -1192,7 +1198,7 @@ struct  Sfmedir__V1__GetFrameRequest
 };
 #define SFMEDIR__V1__GET_FRAME_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_frame_request__descriptor) \
-    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
 
 
 /*
@@ -1230,10 +1236,53 @@ struct  Sfmedir__V1__FrameReply
    */
   uint32_t frames;
   Sfmedir__V1__FrameDisplay *display;
+  /*
+   * Whether the gate has admitted the frame for research.
+   */
+  protobuf_c_boolean is_for_research;
 };
 #define SFMEDIR__V1__FRAME_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_reply__descriptor) \
-    , 0, 0, 0, 0, 0, 0, 0, 0, 0, NULL }
+    , 0, 0, 0, 0, 0, 0, 0, 0, 0, NULL, 0 }
+
+
+/*
+ * How a reader has shown a frame. The fixed64 fields are the bits of float64 values.
+ */
+struct  Sfmedir__V1__KeptView
+{
+  ProtobufCMessage base;
+  uint64_t window_center;
+  /*
+   * 0: the window of the file.
+   */
+  uint64_t window_width;
+  protobuf_c_boolean is_inverted;
+  /*
+   * The magnification; 1 fits the picture. 0: the same as 1.
+   */
+  uint64_t zoom;
+  /*
+   * How far the picture is moved to the right, as a share of its width.
+   */
+  uint64_t x;
+  /*
+   * How far the picture is moved down, as a share of its height.
+   */
+  uint64_t y;
+  /*
+   * The tile of a mosaic, counted from 1. 0: none.
+   */
+  uint32_t tile;
+  /*
+   * At most 32 boxes, in the pixels of the whole frame.
+   */
+  size_t n_boxes;
+  Sfmedir__V1__PictureRegion **boxes;
+};
+#define SFMEDIR__V1__KEPT_VIEW__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_view__descriptor) \
+    , 0, 0, 0, 0, 0, 0, 0, 0,NULL }
 
 
 /*
@@ -1252,10 +1301,15 @@ struct  Sfmedir__V1__CaseListEntry
   uint32_t frame_number;
   char *label;
   char *note;
+  /*
+   * The view of the frame. A change without one keeps the entry's view unless it names another
+   * frame. An empty one removes it.
+   */
+  Sfmedir__V1__KeptView *view;
 };
 #define SFMEDIR__V1__CASE_LIST_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__case_list_entry__descriptor) \
-    , {0,NULL}, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL }
 
 
 /*
@@ -1338,10 +1392,15 @@ struct  Sfmedir__V1__ChangeListRequest
    * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
+  /*
+   * The ids of files in the list. Their entries take this order, in the places that they have.
+   */
+  size_t n_order;
+  ProtobufCBinaryData *order;
 };
 #define SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_list_request__descriptor) \
-    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
+    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL }
 
 
 /*
@@ -1495,6 +1554,9 @@ void   sfmedir__v1__get_frame_request__init
 /* Sfmedir__V1__FrameReply methods */
 void   sfmedir__v1__frame_reply__init
                      (Sfmedir__V1__FrameReply         *message);
+/* Sfmedir__V1__KeptView methods */
+void   sfmedir__v1__kept_view__init
+                     (Sfmedir__V1__KeptView         *message);
 /* Sfmedir__V1__CaseListEntry methods */
 void   sfmedir__v1__case_list_entry__init
                      (Sfmedir__V1__CaseListEntry         *message);
@@ -1552,6 +1614,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__keep_query_header__descript
 extern const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__kept_view__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor;

@@ -17,9 +17,11 @@ typedef struct Sfmedir__V1__LoginLink Sfmedir__V1__LoginLink;
 typedef struct Sfmedir__V1__IdentityProvider Sfmedir__V1__IdentityProvider;
 typedef struct Sfmedir__V1__ServiceAccount Sfmedir__V1__ServiceAccount;
 typedef struct Sfmedir__V1__AdmitRequest Sfmedir__V1__AdmitRequest;
+typedef struct Sfmedir__V1__StudyLink Sfmedir__V1__StudyLink;
 typedef struct Sfmedir__V1__WebLogin Sfmedir__V1__WebLogin;
 typedef struct Sfmedir__V1__WebState Sfmedir__V1__WebState;
 typedef struct Sfmedir__V1__PersonLogins Sfmedir__V1__PersonLogins;
+typedef struct Sfmedir__V1__OpenStudyLink Sfmedir__V1__OpenStudyLink;
 typedef struct Sfmedir__V1__WebStatusReply Sfmedir__V1__WebStatusReply;
 typedef struct Sfmedir__V1__EndLoginsRequest Sfmedir__V1__EndLoginsRequest;
 typedef struct Sfmedir__V1__EndLoginsReply Sfmedir__V1__EndLoginsReply;
@@ -53,7 +55,17 @@ typedef enum _Sfmedir__V1__LoginKind {
    * The note of a person's last login, which is no credential. `name` is the person, and `person`
    * has the roles of that login, or is empty.
    */
-  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LAST_LOGIN = 5
+  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LAST_LOGIN = 5,
+  /*
+   * A link that opens one study, together with its code. `person` is its maker, and `name` its
+   * recipient.
+   */
+  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_STUDY_LINK = 110,
+  /*
+   * The number of wrong codes that one server has got for the study link `parent`. It is no
+   * credential.
+   */
+  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_WRONG_CODES = 111
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOGIN_KIND)
 } Sfmedir__V1__LoginKind;
 
@@ -164,18 +176,20 @@ struct  Sfmedir__V1__ServiceAccount
 typedef enum {
   SFMEDIR__V1__ADMIT_REQUEST__SUBJECT__NOT_SET = 0,
   SFMEDIR__V1__ADMIT_REQUEST__SUBJECT_PROVIDER = 1,
-  SFMEDIR__V1__ADMIT_REQUEST__SUBJECT_ACCOUNT = 2
+  SFMEDIR__V1__ADMIT_REQUEST__SUBJECT_ACCOUNT = 2,
+  SFMEDIR__V1__ADMIT_REQUEST__SUBJECT_STUDY_LINKS = 110
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ADMIT_REQUEST__SUBJECT__CASE)
 } Sfmedir__V1__AdmitRequest__SubjectCase;
 
 /*
- * A request to set the site's login provider, or to make an account for a script.
+ * A request to set the site's login provider, to make an account for a script, or to allow links.
  */
 struct  Sfmedir__V1__AdmitRequest
 {
   ProtobufCMessage base;
   Sfmedir__V1__AdmitRequest__SubjectCase subject_case;
   union {
+    Sfmedir__V1__Empty *study_links;
     Sfmedir__V1__IdentityProvider *provider;
     Sfmedir__V1__ServiceAccount *account;
   };
@@ -183,6 +197,35 @@ struct  Sfmedir__V1__AdmitRequest
 #define SFMEDIR__V1__ADMIT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__admit_request__descriptor) \
     , SFMEDIR__V1__ADMIT_REQUEST__SUBJECT__NOT_SET, {0} }
+
+
+/*
+ * What a study link opens, and how its code is checked (docs/design/handover.md).
+ */
+struct  Sfmedir__V1__StudyLink
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData study_id;
+  /*
+   * The study's patient at the time when the link was made.
+   */
+  ProtobufCBinaryData patient_id;
+  /*
+   * The HMAC of the code under the link's secret.
+   */
+  ProtobufCBinaryData code_digest;
+  /*
+   * The random key of the cookies that a right code yields.
+   */
+  ProtobufCBinaryData visit_key;
+  /*
+   * The `link_permission` under which the link was made.
+   */
+  ProtobufCBinaryData permission;
+};
+#define SFMEDIR__V1__STUDY_LINK__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__study_link__descriptor) \
+    , {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL} }
 
 
 /*
@@ -230,7 +273,7 @@ struct  Sfmedir__V1__WebLogin
   protobuf_c_boolean is_service;
   /*
    * For the link or session of a viewer: the digest of the page's session, with which it ends.
-   * Otherwise empty.
+   * For a study link that a token has made: the digest of that token. Otherwise empty.
    */
   ProtobufCBinaryData parent;
   /*
@@ -242,15 +285,23 @@ struct  Sfmedir__V1__WebLogin
    * For the page's link or session: the provider's ID token, which its logout needs. Or empty.
    */
   char *id_token;
+  /*
+   * Present for a study link.
+   */
+  Sfmedir__V1__StudyLink *study_link;
+  /*
+   * The count of an entry for wrong codes.
+   */
+  uint32_t wrong_codes;
 };
 #define SFMEDIR__V1__WEB_LOGIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__web_login__descriptor) \
-    , SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string }
+    , SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string, NULL, 0 }
 
 
 /*
  * The content of the file `logins` in a web server's state folder. A setting of the site has this
- * message too, with either the provider or one login.
+ * message too, with either the provider, the permission for links, or one login.
  */
 struct  Sfmedir__V1__WebState
 {
@@ -258,10 +309,14 @@ struct  Sfmedir__V1__WebState
   Sfmedir__V1__IdentityProvider *provider;
   size_t n_logins;
   Sfmedir__V1__WebLogin **logins;
+  /*
+   * Random bytes that are new each time that an officer allows study links. Empty: links are off.
+   */
+  ProtobufCBinaryData link_permission;
 };
 #define SFMEDIR__V1__WEB_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__web_state__descriptor) \
-    , NULL, 0,NULL }
+    , NULL, 0,NULL, {0,NULL} }
 
 
 /*
@@ -288,6 +343,27 @@ struct  Sfmedir__V1__PersonLogins
 
 
 /*
+ * A study link that has not ended. It has none of its secrets.
+ */
+struct  Sfmedir__V1__OpenStudyLink
+{
+  ProtobufCMessage base;
+  char *link_id;
+  /*
+   * The maker of the link.
+   */
+  char *person;
+  char *recipient;
+  ProtobufCBinaryData study_id;
+  uint64_t ends_at_milliseconds;
+  uint32_t wrong_codes;
+};
+#define SFMEDIR__V1__OPEN_STUDY_LINK__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__open_study_link__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0 }
+
+
+/*
  * The login provider of a web server, and who is logged in.
  */
 struct  Sfmedir__V1__WebStatusReply
@@ -307,16 +383,21 @@ struct  Sfmedir__V1__WebStatusReply
    * The secret token of a service account that this call has made; otherwise empty.
    */
   char *token;
+  protobuf_c_boolean allows_study_links;
+  size_t n_study_links;
+  Sfmedir__V1__OpenStudyLink **study_links;
 };
 #define SFMEDIR__V1__WEB_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__web_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, NULL, 0,NULL, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0, 0,NULL }
 
 
 typedef enum {
   SFMEDIR__V1__END_LOGINS_REQUEST__TARGET__NOT_SET = 0,
   SFMEDIR__V1__END_LOGINS_REQUEST__TARGET_PERSON = 1,
-  SFMEDIR__V1__END_LOGINS_REQUEST__TARGET_PROVIDER = 2
+  SFMEDIR__V1__END_LOGINS_REQUEST__TARGET_PROVIDER = 2,
+  SFMEDIR__V1__END_LOGINS_REQUEST__TARGET_STUDY_LINKS = 110,
+  SFMEDIR__V1__END_LOGINS_REQUEST__TARGET_STUDY_LINK = 111
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__END_LOGINS_REQUEST__TARGET__CASE)
 } Sfmedir__V1__EndLoginsRequest__TargetCase;
 
@@ -329,7 +410,9 @@ struct  Sfmedir__V1__EndLoginsRequest
   Sfmedir__V1__EndLoginsRequest__TargetCase target_case;
   union {
     Sfmedir__V1__Empty *provider;
+    Sfmedir__V1__Empty *study_links;
     char *person;
+    char *study_link;
   };
 };
 #define SFMEDIR__V1__END_LOGINS_REQUEST__INIT \
@@ -365,6 +448,9 @@ void   sfmedir__v1__service_account__init
 /* Sfmedir__V1__AdmitRequest methods */
 void   sfmedir__v1__admit_request__init
                      (Sfmedir__V1__AdmitRequest         *message);
+/* Sfmedir__V1__StudyLink methods */
+void   sfmedir__v1__study_link__init
+                     (Sfmedir__V1__StudyLink         *message);
 /* Sfmedir__V1__WebLogin methods */
 void   sfmedir__v1__web_login__init
                      (Sfmedir__V1__WebLogin         *message);
@@ -374,6 +460,9 @@ void   sfmedir__v1__web_state__init
 /* Sfmedir__V1__PersonLogins methods */
 void   sfmedir__v1__person_logins__init
                      (Sfmedir__V1__PersonLogins         *message);
+/* Sfmedir__V1__OpenStudyLink methods */
+void   sfmedir__v1__open_study_link__init
+                     (Sfmedir__V1__OpenStudyLink         *message);
 /* Sfmedir__V1__WebStatusReply methods */
 void   sfmedir__v1__web_status_reply__init
                      (Sfmedir__V1__WebStatusReply         *message);
@@ -391,9 +480,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__login_link__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__identity_provider__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__service_account__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__admit_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__study_link__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__web_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__person_logins__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__open_study_link__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__web_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__end_logins_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__end_logins_reply__descriptor;

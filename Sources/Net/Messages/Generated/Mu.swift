@@ -1067,11 +1067,13 @@ public struct GetFrameRequest: WireMessage, Equatable {
   public var quality: UInt32 = 0
   public var windowCenter: UInt64 = 0
   public var windowWidth: UInt64 = 0
+  public var purpose: Purpose = Purpose(rawValue: 0)
 
   public init() {}
   public init(
     picture: Picture? = nil, frameNumber: UInt32 = 0, side: UInt32 = 0, withValues: Bool = false,
-    asPng: Bool = false, quality: UInt32 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0
+    asPng: Bool = false, quality: UInt32 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0,
+    purpose: Purpose = Purpose(rawValue: 0)
   ) {
     self.picture = picture
     self.frameNumber = frameNumber
@@ -1081,6 +1083,7 @@ public struct GetFrameRequest: WireMessage, Equatable {
     self.quality = quality
     self.windowCenter = windowCenter
     self.windowWidth = windowWidth
+    self.purpose = purpose
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFrameRequest>) { sfmedir__v1__get_frame_request__init(c) }
@@ -1109,6 +1112,7 @@ public struct GetFrameRequest: WireMessage, Equatable {
     try a.copy(&quality, &c.quality)
     try a.copy(&windowCenter, &c.window_center)
     try a.copy(&windowWidth, &c.window_width)
+    try a.copy(&purpose, &c.purpose)
   }
 }
 
@@ -1123,12 +1127,13 @@ public struct FrameReply: WireMessage, Equatable {
   public var frameNumber: UInt32 = 0
   public var frames: UInt32 = 0
   public var display: FrameDisplay?
+  public var isForResearch: Bool = false
 
   public init() {}
   public init(
     sizeBytes: UInt64 = 0, width: UInt32 = 0, height: UInt32 = 0, channels: UInt32 = 0,
     bits: UInt32 = 0, displayWidth: UInt32 = 0, displayHeight: UInt32 = 0, frameNumber: UInt32 = 0,
-    frames: UInt32 = 0, display: FrameDisplay? = nil
+    frames: UInt32 = 0, display: FrameDisplay? = nil, isForResearch: Bool = false
   ) {
     self.sizeBytes = sizeBytes
     self.width = width
@@ -1140,6 +1145,7 @@ public struct FrameReply: WireMessage, Equatable {
     self.frameNumber = frameNumber
     self.frames = frames
     self.display = display
+    self.isForResearch = isForResearch
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameReply>) { sfmedir__v1__frame_reply__init(c) }
@@ -1154,6 +1160,45 @@ public struct FrameReply: WireMessage, Equatable {
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&frames, &c.frames)
     try a.copy(&display, &c.display)
+    try a.copy(&isForResearch, &c.is_for_research)
+  }
+}
+
+public struct KeptView: WireMessage, Equatable {
+  public var windowCenter: UInt64 = 0
+  public var windowWidth: UInt64 = 0
+  public var isInverted: Bool = false
+  public var zoom: UInt64 = 0
+  public var x: UInt64 = 0
+  public var y: UInt64 = 0
+  public var tile: UInt32 = 0
+  public var boxes: [PictureRegion] = []
+
+  public init() {}
+  public init(
+    windowCenter: UInt64 = 0, windowWidth: UInt64 = 0, isInverted: Bool = false, zoom: UInt64 = 0,
+    x: UInt64 = 0, y: UInt64 = 0, tile: UInt32 = 0, boxes: [PictureRegion] = []
+  ) {
+    self.windowCenter = windowCenter
+    self.windowWidth = windowWidth
+    self.isInverted = isInverted
+    self.zoom = zoom
+    self.x = x
+    self.y = y
+    self.tile = tile
+    self.boxes = boxes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeptView>) { sfmedir__v1__kept_view__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeptView, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&windowCenter, &c.window_center)
+    try a.copy(&windowWidth, &c.window_width)
+    try a.copy(&isInverted, &c.is_inverted)
+    try a.copy(&zoom, &c.zoom)
+    try a.copy(&x, &c.x)
+    try a.copy(&y, &c.y)
+    try a.copy(&tile, &c.tile)
+    try a.copy(&boxes, &c.boxes, &c.n_boxes)
   }
 }
 
@@ -1162,15 +1207,18 @@ public struct CaseListEntry: WireMessage, Equatable {
   public var frameNumber: UInt32 = 0
   public var label: String = ""
   public var note: String = ""
+  public var view: KeptView?
 
   public init() {}
   public init(
-    fileID: [UInt8] = [], frameNumber: UInt32 = 0, label: String = "", note: String = ""
+    fileID: [UInt8] = [], frameNumber: UInt32 = 0, label: String = "", note: String = "",
+    view: KeptView? = nil
   ) {
     self.fileID = fileID
     self.frameNumber = frameNumber
     self.label = label
     self.note = note
+    self.view = view
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CaseListEntry>) { sfmedir__v1__case_list_entry__init(c) }
@@ -1179,6 +1227,7 @@ public struct CaseListEntry: WireMessage, Equatable {
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&label, &c.label)
     try a.copy(&note, &c.note)
+    try a.copy(&view, &c.view)
   }
 }
 
@@ -1239,11 +1288,13 @@ public struct ChangeListRequest: WireMessage, Equatable {
   public var remove: [[UInt8]] = []
   public var author: String = ""
   public var command: [UInt8] = []
+  public var order: [[UInt8]] = []
 
   public init() {}
   public init(
     listID: [UInt8] = [], create: Bool = false, deleteList: Bool = false, name: String = "",
-    put: [CaseListEntry] = [], remove: [[UInt8]] = [], author: String = "", command: [UInt8] = []
+    put: [CaseListEntry] = [], remove: [[UInt8]] = [], author: String = "", command: [UInt8] = [],
+    order: [[UInt8]] = []
   ) {
     self.listID = listID
     self.create = create
@@ -1253,6 +1304,7 @@ public struct ChangeListRequest: WireMessage, Equatable {
     self.remove = remove
     self.author = author
     self.command = command
+    self.order = order
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeListRequest>) { sfmedir__v1__change_list_request__init(c) }
@@ -1265,6 +1317,7 @@ public struct ChangeListRequest: WireMessage, Equatable {
     try a.copy(&remove, &c.remove, &c.n_remove)
     try a.copy(&author, &c.author)
     try a.copy(&command, &c.command)
+    try a.copy(&order, &c.order, &c.n_order)
   }
 }
 

@@ -102,6 +102,7 @@ public struct AdmitRequest: WireMessage, Equatable {
   public enum Subject: Equatable, Sendable {
     case provider(IdentityProvider)
     case account(ServiceAccount)
+    case studyLinks(Empty)
   }
 
   public var subject: Subject?
@@ -123,15 +124,48 @@ public struct AdmitRequest: WireMessage, Equatable {
       case .account(let v):
         c.subject_case.rawValue = 2
         c.account = v.wire(in: a)
+      case .studyLinks(let v):
+        c.subject_case.rawValue = 110
+        c.study_links = v.wire(in: a)
       case nil: break
       }
     } else {
       switch c.subject_case.rawValue {
       case 1: subject = .provider(try .init(wire: c.provider, in: a))
       case 2: subject = .account(try .init(wire: c.account, in: a))
+      case 110: subject = .studyLinks(try .init(wire: c.study_links, in: a))
       default: break
       }
     }
+  }
+}
+
+public struct StudyLink: WireMessage, Equatable {
+  public var studyID: [UInt8] = []
+  public var patientID: [UInt8] = []
+  public var codeDigest: [UInt8] = []
+  public var visitKey: [UInt8] = []
+  public var permission: [UInt8] = []
+
+  public init() {}
+  public init(
+    studyID: [UInt8] = [], patientID: [UInt8] = [], codeDigest: [UInt8] = [],
+    visitKey: [UInt8] = [], permission: [UInt8] = []
+  ) {
+    self.studyID = studyID
+    self.patientID = patientID
+    self.codeDigest = codeDigest
+    self.visitKey = visitKey
+    self.permission = permission
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StudyLink>) { sfmedir__v1__study_link__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StudyLink, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&patientID, &c.patient_id)
+    try a.copy(&codeDigest, &c.code_digest)
+    try a.copy(&visitKey, &c.visit_key)
+    try a.copy(&permission, &c.permission)
   }
 }
 
@@ -145,6 +179,8 @@ public struct LoginKind: WireEnum {
   public static let token = LoginKind(rawValue: 3)
   public static let revocation = LoginKind(rawValue: 4)
   public static let lastLogin = LoginKind(rawValue: 5)
+  public static let studyLink = LoginKind(rawValue: 110)
+  public static let wrongCodes = LoginKind(rawValue: 111)
 }
 
 public struct WebLogin: WireMessage, Equatable {
@@ -162,13 +198,16 @@ public struct WebLogin: WireMessage, Equatable {
   public var parent: [UInt8] = []
   public var isShared: Bool = false
   public var idToken: String = ""
+  public var studyLink: StudyLink?
+  public var wrongCodes: UInt32 = 0
 
   public init() {}
   public init(
     kind: LoginKind = LoginKind(rawValue: 0), digest: [UInt8] = [], person: String = "",
     title: String = "", name: String = "", createdAt: UInt64 = 0, usedAt: UInt64 = 0,
     endsAt: UInt64 = 0, keyDigest: [UInt8] = [], purpose: String = "", isService: Bool = false,
-    parent: [UInt8] = [], isShared: Bool = false, idToken: String = ""
+    parent: [UInt8] = [], isShared: Bool = false, idToken: String = "", studyLink: StudyLink? = nil,
+    wrongCodes: UInt32 = 0
   ) {
     self.kind = kind
     self.digest = digest
@@ -184,6 +223,8 @@ public struct WebLogin: WireMessage, Equatable {
     self.parent = parent
     self.isShared = isShared
     self.idToken = idToken
+    self.studyLink = studyLink
+    self.wrongCodes = wrongCodes
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WebLogin>) { sfmedir__v1__web_login__init(c) }
@@ -202,25 +243,30 @@ public struct WebLogin: WireMessage, Equatable {
     try a.copy(&parent, &c.parent)
     try a.copy(&isShared, &c.is_shared)
     try a.copy(&idToken, &c.id_token)
+    try a.copy(&studyLink, &c.study_link)
+    try a.copy(&wrongCodes, &c.wrong_codes)
   }
 }
 
 public struct WebState: WireMessage, Equatable {
   public var provider: IdentityProvider?
   public var logins: [WebLogin] = []
+  public var linkPermission: [UInt8] = []
 
   public init() {}
   public init(
-    provider: IdentityProvider? = nil, logins: [WebLogin] = []
+    provider: IdentityProvider? = nil, logins: [WebLogin] = [], linkPermission: [UInt8] = []
   ) {
     self.provider = provider
     self.logins = logins
+    self.linkPermission = linkPermission
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WebState>) { sfmedir__v1__web_state__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__WebState, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&provider, &c.provider)
     try a.copy(&logins, &c.logins, &c.n_logins)
+    try a.copy(&linkPermission, &c.link_permission)
   }
 }
 
@@ -253,21 +299,57 @@ public struct PersonLogins: WireMessage, Equatable {
   }
 }
 
+public struct OpenStudyLink: WireMessage, Equatable {
+  public var linkID: String = ""
+  public var person: String = ""
+  public var recipient: String = ""
+  public var studyID: [UInt8] = []
+  public var endsAtMilliseconds: UInt64 = 0
+  public var wrongCodes: UInt32 = 0
+
+  public init() {}
+  public init(
+    linkID: String = "", person: String = "", recipient: String = "", studyID: [UInt8] = [],
+    endsAtMilliseconds: UInt64 = 0, wrongCodes: UInt32 = 0
+  ) {
+    self.linkID = linkID
+    self.person = person
+    self.recipient = recipient
+    self.studyID = studyID
+    self.endsAtMilliseconds = endsAtMilliseconds
+    self.wrongCodes = wrongCodes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OpenStudyLink>) { sfmedir__v1__open_study_link__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__OpenStudyLink, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&linkID, &c.link_id)
+    try a.copy(&person, &c.person)
+    try a.copy(&recipient, &c.recipient)
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&endsAtMilliseconds, &c.ends_at_milliseconds)
+    try a.copy(&wrongCodes, &c.wrong_codes)
+  }
+}
+
 public struct WebStatusReply: WireMessage, Equatable {
   public var url: String = ""
   public var provider: IdentityProvider?
   public var people: [PersonLogins] = []
   public var token: String = ""
+  public var allowsStudyLinks: Bool = false
+  public var studyLinks: [OpenStudyLink] = []
 
   public init() {}
   public init(
     url: String = "", provider: IdentityProvider? = nil, people: [PersonLogins] = [],
-    token: String = ""
+    token: String = "", allowsStudyLinks: Bool = false, studyLinks: [OpenStudyLink] = []
   ) {
     self.url = url
     self.provider = provider
     self.people = people
     self.token = token
+    self.allowsStudyLinks = allowsStudyLinks
+    self.studyLinks = studyLinks
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WebStatusReply>) { sfmedir__v1__web_status_reply__init(c) }
@@ -276,6 +358,8 @@ public struct WebStatusReply: WireMessage, Equatable {
     try a.copy(&provider, &c.provider)
     try a.copy(&people, &c.people, &c.n_people)
     try a.copy(&token, &c.token)
+    try a.copy(&allowsStudyLinks, &c.allows_study_links)
+    try a.copy(&studyLinks, &c.study_links, &c.n_study_links)
   }
 }
 
@@ -283,6 +367,8 @@ public struct EndLoginsRequest: WireMessage, Equatable {
   public enum Target: Equatable, Sendable {
     case person(String)
     case provider(Empty)
+    case studyLinks(Empty)
+    case studyLink(String)
   }
 
   public var target: Target?
@@ -304,12 +390,20 @@ public struct EndLoginsRequest: WireMessage, Equatable {
       case .provider(let v):
         c.target_case.rawValue = 2
         c.provider = v.wire(in: a)
+      case .studyLinks(let v):
+        c.target_case.rawValue = 110
+        c.study_links = v.wire(in: a)
+      case .studyLink(let v):
+        c.target_case.rawValue = 111
+        c.study_link = v.wire(in: a)
       case nil: break
       }
     } else {
       switch c.target_case.rawValue {
       case 1: target = .person(try .init(wire: c.person, in: a))
       case 2: target = .provider(try .init(wire: c.provider, in: a))
+      case 110: target = .studyLinks(try .init(wire: c.study_links, in: a))
+      case 111: target = .studyLink(try .init(wire: c.study_link, in: a))
       default: break
       }
     }
