@@ -224,7 +224,13 @@ extension Site {
   @discardableResult package func changeList(_ change: ChangeListRequest) async throws -> CaseList {
     var request = change
     request.command = command.bytes
-    return try await call(ImageUserMethods.changeList, request, seconds: 600)
+    let list = try await call(ImageUserMethods.changeList, request, seconds: 600)
+    guard change.deleteList || list.shows(viewsAndOrderOf: change) else {
+      throw RPCError(
+        .failedPrecondition,
+        "the list is saved without its views or its order; upgrade the user's daemon")
+    }
+    return list
   }
 }
 

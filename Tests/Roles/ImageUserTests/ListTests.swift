@@ -90,6 +90,24 @@ import Testing
     #expect(try await lists(over: second.client).map { $0.entries.map(\.fileID) } == [files])
   }
 
+  @Test func aListKeepsItsViewsAndItsOrder() async throws {
+    let files = try await fixture.store(slices: 1...3, patient: 1).fileIDs.map(\.bytes)
+    let view = KeptView(zoom: 2.0.bitPattern, boxes: [PictureRegion(width: 3, height: 4)])
+    try await change(put: files) { $0.put[0].view = view }
+    let swapped = try await change(put: [files[0]]) { $0.order = [files[2], files[0]] }
+    #expect(swapped == files.reversed())
+    #expect(try await lists().first?.entries.map(\.view) == [nil, nil, view])
+    let faults: [(inout ChangeListRequest) -> Void] = [
+      { $0.order = [files[0], files[0]] }, { $0.order = [[1]] },
+      { $0.put[0].view = KeptView(zoom: Double.nan.bitPattern) },
+    ]
+    for fault in faults {
+      #expect(await refusalOf { try await change(put: files, fault) }?.code == .invalidArgument)
+    }
+    try await change(put: [files[0]]) { $0.put[0].view = KeptView() }
+    #expect(try await lists().first?.entries.compactMap(\.view) == [])
+  }
+
   @Test func anIDOfAnyLevelStandsForTheCentralFilesOfItsSeries() async throws {
     let first = try await fixture.store(slices: 1...3, patient: 1)
     let second = try await fixture.store(slices: 4...4, patient: 1, [.seriesUID: "1.7"])

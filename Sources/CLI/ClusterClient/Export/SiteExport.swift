@@ -98,7 +98,9 @@ package struct SiteExport {
       if !row["patient"].isEmpty { export.withheldPatients.append(row["patient"]) }
       if !row["sha256"].isEmpty { export.withheldDigests.append(try row.hex("sha256", bytes: 32)) }
     }
-    try read(SiteTables.listFile, SiteTables.listColumns) { try $0.addListEntry($1) }
+    try read(SiteTables.listFile, SiteTables.listColumns, or: [SiteTables.listColumns.dropLast()]) {
+      try $0.addListEntry($1)
+    }
     if Runtime.disk.exists("\(self.folder)/\(FindingTable.fileName)") {
       try read(FindingTable.fileName, FindingTable.columns) {
         $0.findings.append(FindingTable.finding(in: $1))
@@ -201,10 +203,14 @@ package struct SiteExport {
     guard let frame = UInt32(row["frame"].isEmpty ? "0" : row["frame"]) else {
       throw Self.failure(row.origin, "'frame' must be a number")
     }
+    let view = try? KeptView(json: JSONValue(parsing: row["view"]))
+    guard view != nil || row["view"].isEmpty else {
+      throw Self.failure(row.origin, "'view' must be as in an export")
+    }
     lists[lists.count - 1].entries.append(
       CaseListEntry(
         fileID: try row.hex("sha256", bytes: 32), frameNumber: frame, label: row["label"],
-        note: row["note"]))
+        note: row["note"], view: view))
   }
 
   mutating func read(

@@ -14,7 +14,7 @@ package struct SiteTables {
   package static let objectionFile = "objections.csv"
   package static let listFile = "lists.csv"
   static let objectionColumns = ["patient", "sha256"]
-  static let listColumns = ["list", "author", "name", "sha256", "frame", "label", "note"]
+  static let listColumns = ["list", "author", "name", "sha256", "frame", "label", "note", "view"]
 
   /// The site's erasures and tombstones.
   package var keptOut: [KeptOut] = []
@@ -136,10 +136,13 @@ package struct SiteTables {
     lists.flatMap { list -> [[String]] in
       let entries = list.entries.compactMap { entry in
         digests[entry.fileID].map {
-          [$0, entry.frameNumber == 0 ? "" : "\(entry.frameNumber)", entry.label, entry.note]
+          [
+            $0, entry.frameNumber == 0 ? "" : "\(entry.frameNumber)", entry.label, entry.note,
+            entry.view?.json.line ?? "",
+          ]
         }
       }
-      return (entries.isEmpty ? [["", "", "", ""]] : entries).map {
+      return (entries.isEmpty ? [["", "", "", "", ""]] : entries).map {
         [list.listID.hex, list.author, list.name] + $0
       }
     }

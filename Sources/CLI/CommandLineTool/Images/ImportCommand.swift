@@ -189,8 +189,9 @@ struct ImportCommand: ClusterCommand {
       let name = printable("the list '\(list.name)' of \(list.author)")
       let entries = list.entries.compactMap { entry in
         idsByDigest[entry.fileID].map {
-          CaseListEntry(
-            fileID: $0.bytes, frameNumber: entry.frameNumber, label: entry.label, note: entry.note)
+          var imported = entry
+          imported.fileID = $0.bytes
+          return imported
         }
       }
       if entries.count < list.entries.count {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Cases
 import ClusterClient
 import Messages
 import RPC
@@ -13,7 +14,8 @@ struct ListsCommand: ClusterCommand {
     discussion: """
       These are the lists of the page. The first --add makes a list. The id of a list, which its \
       link contains, also shows the list of another reader. A series is saved by its central file. \
-      Adding a case again replaces its title and note. A list hides removed and withheld cases.
+      Adding a case again replaces its title and note, and keeps the view that the page has \
+      saved. A list hides removed and withheld cases.
 
       EXAMPLE
         sfmedir lists
@@ -21,8 +23,8 @@ struct ListsCommand: ClusterCommand {
         sfmedir lists teaching
 
       JSON: for one list a line {"type":"entry"} for each case with file_id, frame_number, label \
-      (the title), note, patient; then a line {"type":"list"} for each list with list_id, name, \
-      author, cases; after a change one {"type":"summary"} with command_id.
+      (the title), note, patient, view; then a line {"type":"list"} for each list with list_id, \
+      name, author, cases; after a change one {"type":"summary"} with command_id.
 
       Exit codes: 0; 66 no such list or id.
       """)
@@ -35,16 +37,20 @@ struct ListsCommand: ClusterCommand {
   @Option(
     help: ArgumentHelp("Take this file, or the series of this id, off the list.", valueName: "id"))
   var remove: [IDPrefix] = []
+  @Option(
+    parsing: .upToNextOption,
+    help: ArgumentHelp("Put these files of the list into this order.", valueName: "id"))
+  var order: [IDPrefix] = []
   @Flag(help: "Delete the list with its notes.") var delete = false
 
   @OptionGroup var connection: ConnectionOptions
 
-  private var changes: Bool { delete || !(add + remove).isEmpty }
+  private var changes: Bool { delete || !(add + remove + order).isEmpty }
 
   func validate() throws {
     guard list != nil || !changes else { throw ValidationError("name the list") }
-    guard !delete || (add + remove).isEmpty else {
-      throw ValidationError("--delete excludes --add and --remove")
+    guard !delete || (add + remove + order).isEmpty else {
+      throw ValidationError("--delete excludes --add, --remove and --order")
     }
     guard !add.isEmpty || (label + note).isEmpty else {
       throw ValidationError("--label and --note require --add")
@@ -99,6 +105,7 @@ struct ListsCommand: ClusterCommand {
       let metadata = FileID(entry.fileID).flatMap { files[$0] } ?? FileMetadata()
       var line = JSONObject("entry", of: entry)
       line["patient"] = .string(metadata.shownPatient)
+      line["view"] = entry.view.map { .object($0.json) } ?? .null
       output.emit(line)
       table.add([entry.fileID.shortID, CaseLine.patient(metadata), entry.label, entry.note])
     }
@@ -118,6 +125,7 @@ struct ListsCommand: ClusterCommand {
         CaseListEntry(fileID: try await complete(prefix), label: label, note: note))
     }
     for prefix in remove { request.remove.append(try await complete(prefix)) }
+    for prefix in order { request.order.append(try await complete(prefix)) }
     return try await during("changing the list") { try await user.changeList(request) }
   }
 

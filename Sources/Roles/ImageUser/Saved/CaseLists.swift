@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Messages
 import RPC
@@ -61,6 +62,7 @@ struct CaseLists: Sendable {
       guard old != nil || change.create else { throw Self.unknown }
       var list = old ?? CaseList(listID: id, author: change.author)
       Self.edit(&list, by: change)
+      try list.arrange(change.order)
       if list == old { return list }
       list.changedAtMilliseconds = Runtime.clock.wallMilliseconds()
       try Self.check(list)
@@ -118,7 +120,8 @@ struct CaseLists: Sendable {
     let removed = Set(change.remove)
     list.entries.removeAll { removed.contains($0.fileID) }
     var places = Dictionary(list.entries.enumerated().map { ($1.fileID, $0) }) { $1 }
-    for entry in change.put {
+    for given in change.put {
+      let entry = given.replacing(places[given.fileID].map { list.entries[$0] })
       if let place = places[entry.fileID] {
         list.entries[place] = entry
       } else {
@@ -163,6 +166,9 @@ struct CaseLists: Sendable {
       throw RPCError(
         .invalidArgument,
         "a label may have \(maximumNameBytes) bytes, and a note \(maximumNoteBytes)")
+    }
+    if let fault = list.entries.lazy.compactMap(\.view?.fault).first {
+      throw RPCError(.invalidArgument, fault)
     }
     guard list.entries.count <= maximumEntries, list.encodedByteCount <= maximumBytes else {
       throw RPCError(

@@ -69,6 +69,9 @@ struct ListService {
           guard files.count < CaseLists.maximumEntries else { throw Self.full }
           var central = entry
           central.fileID = series.central?.fileID ?? []
+          guard entry.view == nil else {
+            throw RPCError(.invalidArgument, "a view needs the id of a file")
+          }
           files.append(central)
         }
       }
@@ -106,7 +109,7 @@ struct ListService {
       list.name = "Shared list"
       list.changedAtMilliseconds = 0
       list.entries = list.entries.map {
-        CaseListEntry(fileID: $0.fileID, frameNumber: $0.frameNumber)
+        CaseListEntry(fileID: $0.fileID, frameNumber: $0.frameNumber, view: $0.view)
       }
     }
     return list

@@ -110,6 +110,12 @@ struct JSONFields {
     return box
   }
 
+  /// Parses the field `view` of a list's entry. A missing one, or null, is nil.
+  func view() throws(RPCError) -> KeptView? {
+    guard let value = object["view"], value != .null else { return nil }
+    return try KeptView(json: value)
+  }
+
   private func values(_ key: String, _ count: ClosedRange<Int>) throws(Problem) -> [JSONValue] {
     guard case .array(let values) = object[key] ?? .array([]), count.contains(values.count) else {
       throw Problem(400, "'\(key)' must be a list of \(count.lowerBound) to \(count.upperBound).")

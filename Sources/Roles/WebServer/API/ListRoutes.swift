@@ -31,7 +31,7 @@ struct ListRoutes {
           [
             "case": .object(CaseSummary($0).json(at: context.web, withReport: false)),
             "frame": JSONValue(entry.frameNumber), "label": .string(entry.label),
-            "note": .string(entry.note),
+            "note": .string(entry.note), "view": entry.view.map { .object($0.json) } ?? .null,
           ]
         }
       })
@@ -40,17 +40,21 @@ struct ListRoutes {
 
   func change() async throws -> HTTPResponse {
     let id = try context.id()
-    let body = try await context.body(keys: ["name", "put", "remove"], maximumBytes: 768 << 10)
-    let put = try body.objects("put", count: 0...1000, keys: ["id", "frame", "label", "note"])
+    let body = try await context.body(
+      keys: ["name", "put", "remove", "order"], maximumBytes: 768 << 10)
+    let keys = ["id", "frame", "label", "note", "view"]
+    let put = try body.objects("put", count: 0...1000, keys: keys)
       .map {
         CaseListEntry(
           fileID: try $0.id("id"),
           frameNumber: UInt32(try $0.number("frame", in: 0...1_000_000)),
-          label: try $0.text("label", bytes: 0...200), note: try $0.text("note", bytes: 0...4000))
+          label: try $0.text("label", bytes: 0...200), note: try $0.text("note", bytes: 0...4000),
+          view: try $0.view())
       }
     let request = ChangeListRequest(
       listID: id, name: try body.text("name", bytes: 0...200), put: put,
-      remove: try body.ids("remove", count: 0...1000))
+      remove: try body.ids("remove", count: 0...1000), order: try body.ids("order", count: 0...1000)
+    )
     return HTTPResponse(
       json: summary(try await context.site.changeList(request)))
   }
