@@ -15,14 +15,16 @@ struct FrameService {
   private static let usualThumbnail: UInt32 = 256
   private static let jpegQuality = 82
 
-  func serve(_ call: ServerCall<GetFrameRequest, FrameReply>) async throws {
-    let request = try await call.receiveMessage()
+  func serve(_ request: GetFrameRequest, _ call: ServerCall<GetFrameRequest, FrameReply>)
+    async throws
+  {
     let context = call.context
     guard Self.sides.contains(request.side) else {
       throw RPCError(
         .invalidArgument, "the side must be \(Self.sides.lowerBound) to \(Self.sides.upperBound)")
     }
     let frame: Frame
+    var isForResearch = false
     switch request.picture {
     case .queryID(let id):
       frame = try await user.withKeptQuery(id, context) { file in
@@ -32,11 +34,19 @@ struct FrameService {
       }
     case .id(let id):
       let use: CaseAccess.Use = Self.isThumbnail(request) ? .glance : .viewer
-      frame = try await stored(id, request, CaseAccess(user: user, context: context, use: use))
+      let access = CaseAccess(user: user, context: context, purpose: request.purpose, use: use)
+      // A wider id would need the researchers' index, which a reader's call does not keep current.
+      guard request.purpose != .research || Subject(id)?.level == .file else {
+        throw RPCError(.invalidArgument, "a frame for research needs the id of a file")
+      }
+      frame = try await stored(id, request, access)
+      isForResearch = access.purpose == .research
     case nil: throw RPCError(.invalidArgument, "name an id or a kept query")
     }
     defer { frame.memory?.leave() }
-    try await call.send(frame.header)
+    var header = frame.header
+    header.isForResearch = isForResearch
+    try await call.send(header)
     try await call.send(bulk: frame.bytes)
   }
 
@@ -49,8 +59,7 @@ struct FrameService {
     !request.withValues && request.windowWidth == 0 && request.side <= largestThumbnail
   }
 
-  /// Renders a frame of a stored file, or takes its thumbnail from the cache. Refuses withheld
-  /// patients.
+  /// Renders a frame of a stored file, or takes its thumbnail from the cache.
   private func stored(_ subject: [UInt8], _ request: GetFrameRequest, _ access: CaseAccess)
     async throws -> Frame
   {
@@ -85,7 +94,7 @@ struct FrameService {
         }
         return try await user.readers.read(frames, job, for: context.caller)
       }
-      guard isThumbnail else { return frame }
+      guard isThumbnail, !file.permit.isOnlyForCare else { return frame }
       await cache.write(
         [.init(name: name(in: file.view.id), key: file.description.cacheKey, bytes: frame.encoded)],
         askedAt: access.firstRevision)

@@ -370,8 +370,10 @@ public final class ImageUser: Sendable {
     }
     router.unary(ImageUserMethods.findings) { [self] in try await describeFindings($0, $1) }
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
-    router.streaming(ImageUserMethods.getFrame) { [self] in
-      try await FrameService(user: view(for: $0.context)).serve($0)
+    router.streaming(ImageUserMethods.getFrame) { [self] call in
+      let request = try await call.receiveMessage()
+      let user = request.purpose == .research ? pseudonymised : view(for: call.context)
+      try await FrameService(user: user).serve(request, call)
     }
     router.streaming(ImageUserMethods.getHeaders) { [self] in
       try await InstanceService(user: view(for: $0.context), context: $0.context).headers($0)

@@ -56,8 +56,15 @@ extension Site {
   package func frame(_ request: GetFrameRequest) async throws -> (
     ClientCall<GetFrameRequest, FrameReply>, FrameReply
   ) {
-    try await stream(ImageUserMethods.getFrame, request, seconds: 600) {
-      ($0, try await $0.header())
+    var request = request
+    request.purpose = purpose
+    return try await stream(ImageUserMethods.getFrame, request, seconds: 600) {
+      let header = try await $0.header()
+      // A daemon that knows no purposes would send the original's pixels.
+      guard header.isForResearch || purpose != .research else {
+        throw RPCError(.unimplemented, "the user's daemon cannot check frames; upgrade it first")
+      }
+      return ($0, header)
     }
   }
 

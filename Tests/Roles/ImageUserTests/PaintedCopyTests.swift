@@ -120,6 +120,28 @@ import Testing
     await fixture.stop()
   }
 
+  @Test func aReadersFrameForResearchPassesTheGate() async throws {
+    let object = try await store([slice(1, patient: 1, frames: 3)])
+    let reader = try person(.reader)
+    let request = GetFrameRequest(
+      picture: .id(object.fileIDs[0].bytes), frameNumber: 1, side: 32, withValues: true)
+    func isStriped(for purpose: Purpose) async throws -> Bool {
+      let (call, header) = try await reader.with(purpose: purpose).frame(request)
+      let bytes = try await call.collect(count: header.sizeBytes)
+      let size = Int(header.bits) / 8
+      return bytes[..<size] != bytes[size..<2 * size]
+    }
+    #expect(await refusalOf { _ = try await isStriped(for: .research) }?.reason == .notStored)
+    try await record(object, [FileFinding(painted: [Self.box])])
+    #expect(try await isStriped(for: .browsing))
+    #expect(try await !isStriped(for: .research))
+    try await fixture.site.withhold("ID-1")
+    _ = try await reader.list(ListSeriesRequest())
+    #expect(await refusalOf { _ = try await isStriped(for: .browsing) }?.reason == .notStored)
+    #expect(try await isStriped(for: .care))
+    await fixture.stop()
+  }
+
   @Test func aNewBoxIsPaintedAlsoInFramesThatAreOpen() async throws {
     let object = try await store([slice(1, patient: 1, frames: 3)])
     let id = object.fileIDs[0]
