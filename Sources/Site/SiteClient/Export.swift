@@ -66,18 +66,21 @@ package struct Export: Sendable {
   ///
   /// - Parameters:
   ///   - pseudonymised: whether a reader wants the form that researchers always get.
+  ///   - purpose: what the originals are wanted for.
   ///   - maximumFiles: the limit above which `TooWide` is thrown.
   ///   - waiting: gets the number of series whose check of pixels the plan waits for.
   package init(
-    _ selection: Selection, pseudonymised: Bool, maximumFiles: UInt64 = .max, at site: Site,
-    waiting: (UInt64) -> Void = { _ in }
+    _ selection: Selection, pseudonymised: Bool, purpose: Purpose = .browsing,
+    maximumFiles: UInt64 = .max, at site: Site, waiting: (UInt64) -> Void = { _ in }
   ) async throws {
     guard site.person.opensFiles else {
       throw RPCError(.permissionDenied, "it needs the role reader or researcher")
     }
     self.maximumFiles = maximumFiles
-    try await select(selection, at: site.with(purpose: .browsing))
-    guard pseudonymised || site.person.isResearcher else { return }
+    let hasNames = !pseudonymised && !site.person.isResearcher
+    if hasNames { self.purpose = purpose }
+    try await select(selection, at: site.with(purpose: self.purpose))
+    if hasNames { return }
     if !site.person.isResearcher { name = "pseudonymised" }
     try await dropNames(at: site.with(purpose: .research), waiting)
   }

@@ -135,7 +135,7 @@ extension Export {
   }
 
   /// Lists the chosen files of some series, and returns the ids of what is not listed any more.
-  private static func files(of page: [Part], at site: Site) async throws -> (
+  static func files(of page: [Part], at site: Site) async throws -> (
     files: [(row: CaseSummary, file: FileEntry)], missing: [[UInt8]]
   ) {
     let reply = try await site.list(

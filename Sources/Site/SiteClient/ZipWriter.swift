@@ -3,9 +3,44 @@ import CArchive
 import Glibc
 import RPC
 
-/// Writes a ZIP file as a stream, with libarchive. It does not compress, because most files are
+/// A ZIP file whose bytes are passed on while it is written.
+package struct ZipStream {
+  private let writer: ZipWriter
+  private let send: ([UInt8]) async throws -> Void
+  /// Throws if the export must stop. Call it before each request for a file or a frame.
+  package let proceed: () throws -> Void
+
+  package init(
+    proceed: @escaping () throws -> Void = {}, send: @escaping ([UInt8]) async throws -> Void
+  ) throws {
+    writer = try ZipWriter()
+    self.proceed = proceed
+    self.send = send
+  }
+
+  /// Begins a file, whose bytes ``append(_:)`` must get next.
+  ///
+  /// - Parameter path: must be ASCII.
+  package func begin(_ path: String, sizeBytes: UInt64) async throws {
+    try await send(writer.begin(path, sizeBytes: sizeBytes))
+  }
+
+  package func append(_ bytes: [UInt8]) async throws { try await send(writer.append(bytes)) }
+
+  /// Adds a whole file.
+  package func add(_ bytes: [UInt8], named path: String) async throws {
+    try await begin(path, sizeBytes: UInt64(bytes.count))
+    for start in stride(from: 0, to: bytes.count, by: 1 << 20) {
+      try await append(Array(bytes[start...].prefix(1 << 20)))
+    }
+  }
+
+  package func finish() async throws { try await send(writer.finish()) }
+}
+
+/// Encodes a ZIP file, with libarchive. It does not compress, because most files are
 /// compressed already.
-final class ZipWriter {
+private final class ZipWriter {
   private let archive = archive_write_new()
   /// The bytes that no call has returned yet.
   private var output: [UInt8] = []
@@ -31,8 +66,6 @@ final class ZipWriter {
   }
 
   /// Begins a file. This method and the next two return the next bytes of the ZIP file.
-  ///
-  /// - Parameter path: must be ASCII.
   func begin(_ path: String, sizeBytes: UInt64) throws -> [UInt8] {
     let entry = archive_entry_new()
     defer { archive_entry_free(entry) }

@@ -21,6 +21,12 @@ struct ExportCommand: ClusterCommand {
       It waits for the check of their pixels. Text in pixels is painted out; reports, free labels \
       and heads are left out. omissions.csv says which files are left out or painted, and why.
 
+      --media writes one ZIP file for a patient or a colleague: the DICOM files of one person with \
+      a DICOMDIR, and index.html, which shows pictures and reports in any browser. It includes a \
+      withheld patient. --pages writes a list as a ZIP file of teaching pages, always without \
+      names. Titles and notes with words that no diagnosis has need --notes. Both write the whole \
+      file or none.
+
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
       withheld patients, and the tables of labels, patients, objections, lists, saved findings, \
       erasures, legal holds and rules of retention. 'sfmedir import' reads such a folder. It \
@@ -30,6 +36,8 @@ struct ExportCommand: ClusterCommand {
         sfmedir export cohort/ --modality CT --text nodule --pseudonymised
         sfmedir export cohort/ --from cohort.xlsx
         sfmedir export teaching/ --list teaching
+        sfmedir export study.zip d41c07be52a9 --media
+        sfmedir export course.zip --list teaching --pages
         sfmedir export archive/ --all
 
       JSON: a line {"type":"file"} for each file with file_id, series_id, study_id, patient_id, \
@@ -38,23 +46,29 @@ struct ExportCommand: ClusterCommand {
       whose corrected files are gone; a line {"type":"not_pseudonymised"} with the four ids, \
       reason and cause for each file that --pseudonymised leaves out; then one {"type":"summary"} \
       with exported, series, studies, patients, failed, painted, withheld and not_pseudonymised \
-      (files left out), with words apart (the series left out as suspected and unknown; without \
-      a match it is in a line {"type":"left_out"}), \
-      and with --all omitted_list_entries. With --all, a line \
-      {"type":"not_exported"} with held_files counts the removed files that a legal hold keeps here.
+      (files left out), with words apart (the series left out as suspected and unknown; without a \
+      match it is in a line {"type":"left_out"}), and with --all omitted_list_entries. With --all, \
+      a line {"type":"not_exported"} with held_files counts the removed files that a legal hold \
+      keeps here. With --media or --pages there are no lines for files, and the summary has path, \
+      exported, series, studies, patients, pictures, undrawn, withheld and not_pseudonymised; with \
+      --pages also left_out_cases and left_out_notes.
 
       Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
       their check; 65 a Patient ID may mean several people; 66 nothing matches; 74 the folder \
-      has another export.
+      has another export, or the ZIP file exists.
       """)
 
-  @Argument(help: "The folder to write.") var folder: String
+  @Argument(help: "The folder to write, or with --media and --pages the ZIP file.") var folder:
+    String
   @Argument(help: "Export these patients, studies, series or files.") var ids: [IDPrefix] = []
   @Option(help: ArgumentHelp("The cases of the list with this name or id.", valueName: "name"))
   var list: String?
   @OptionGroup var table: CaseTableOptions
   @Flag(help: "All files, labels, objections and lists of your site.") var all = false
   @Flag(help: "Without names, true ids and true dates.") var pseudonymised = false
+  @Flag(help: "A ZIP file with DICOMDIR and index page, to hand over.") var media = false
+  @Flag(help: "A ZIP file with the list as teaching pages.") var pages = false
+  @Flag(help: "With --pages: you have checked that the notes name nobody.") var notes = false
 
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var connection: ConnectionOptions
@@ -64,6 +78,11 @@ struct ExportCommand: ClusterCommand {
     guard choices.count(where: { $0 }) == 1 else {
       throw ValidationError("give either ids, filters, --from, --list or --all")
     }
+    if all, media { throw ValidationError("--media is for one person, and excludes --all") }
+    if pages, list == nil || media {
+      throw ValidationError("--pages requires --list, and excludes --media")
+    }
+    if notes, !pages { throw ValidationError("--notes requires --pages") }
     if all, pseudonymised {
       throw ValidationError("--all has names; with --pseudonymised use --site NAME instead")
     }
@@ -74,6 +93,7 @@ struct ExportCommand: ClusterCommand {
     let site = try cluster.site(.imageUser)
     var tables: SiteTables?
     let cohort = try await table.cohort(at: site, output)
+    if media || pages { return try await writeZip(of: cohort, at: site, output) }
     let export: Export
     var apart: JSONValue?
     if all {
@@ -147,7 +167,7 @@ struct ExportCommand: ClusterCommand {
       advice: "run the command again", code: "NOT_FOUND")
   }
 
-  private static func failures(ofUnchecked export: Export) -> [CommandFailure] {
+  static func failures(ofUnchecked export: Export) -> [CommandFailure] {
     let files = export.notPseudonymised.filter { $0.reason == .unchecked }.files
     guard files > 0 else { return [] }
     return [
@@ -158,6 +178,16 @@ struct ExportCommand: ClusterCommand {
   }
 
   private func plan(_ cohort: [[UInt8]]?, at site: Site, _ output: Output) async throws -> Export {
+    try await planning(cohort, at: site, output) {
+      try await Export($0, pseudonymised: pseudonymised, at: site, waiting: $1)
+    }
+  }
+
+  /// Returns what `make` plans for the chosen cases, and shows the wait for the check of pixels.
+  func planning<Plan>(
+    _ cohort: [[UInt8]]?, at site: Site, _ output: Output,
+    _ make: (Export.Selection, _ waiting: (UInt64) -> Void) async throws -> Plan
+  ) async throws -> Plan {
     var selection = try cohort.map(Export.Selection.ids) ?? .filter(filters.filter())
     if let list {
       selection = .list(try await CaseLists(at: site, for: list).only())
@@ -170,11 +200,11 @@ struct ExportCommand: ClusterCommand {
     defer { progress.end() }
     do {
       return try await during("listing the series") {
-        let export = try await Export(selection, pseudonymised: pseudonymised, at: site) {
+        let plan = try await make(selection) {
           progress.show("checking the pixels of \($0) series")
         }
         try site.requireCurrent()
-        return export
+        return plan
       }
     } catch let unknown as Export.UnknownID { throw CommandFailure.unknown(unknown.id.hex) }
   }
@@ -192,6 +222,12 @@ struct ExportCommand: ClusterCommand {
         "\(printable(folder + "/" + path)) from an earlier export belongs to a withheld patient",
         advice: "delete the folder of this study, then run the command again")
     }
+    try reportOmissions(of: export, output)
+  }
+
+  /// Says what the export leaves out. Throws if nothing is left.
+  func reportOmissions(of export: Export, _ output: Output) throws {
+    let withheld = export.withheld.filter { $0.reason == .withheld }
     if !withheld.isEmpty {
       output.remark("left out: \(Units.count(withheld.files, "file")) of withheld patients")
     }

@@ -1,0 +1,249 @@
+import Base
+import Cases
+import Dicom
+import Messages
+import RPC
+
+/// An export that is one ZIP file with pages for a browser. It is complete, or it fails.
+package protocol BrowsableExport: Sendable {
+  var plan: Export { get }
+  /// A harmless name for the file.
+  var name: String { get }
+
+  /// Writes all entries and the end of the ZIP file.
+  func write(to zip: ZipStream, from site: Site) async throws -> BrowsableCounts
+}
+
+/// What an export with pages has written.
+package struct BrowsableCounts: Sendable {
+  /// The ids of the exported files, and of their series, studies and patients.
+  package var ids: Set<[UInt8]> = []
+  package var pictures = 0
+  /// The number of frames that could not be drawn.
+  package var undrawn = 0
+}
+
+/// Studies as on a patient's CD: DICOM files with their DICOMDIR, and an index page with pictures
+/// and reports (docs/design/handover.md#media).
+package struct Media: BrowsableExport {
+  package let plan: Export
+  package var name: String { "medical-images" }
+  /// Whether the index page ignores what staff have decided about the patient.
+  package var namesAsInFiles = false
+
+  /// The most files. Their descriptions and the DICOMDIR stay in memory until the end.
+  package static let maximumFiles: UInt64 = 40_000
+  private static let maximumDirectoryBytes = 128 << 20
+  private static let filesPerCall = 500
+  /// The most bytes of a file in which its records are looked for.
+  private static let headerBytes = 16 << 20
+
+  /// Plans the media. Throws if files with names are not all of one person.
+  package init(
+    _ selection: Export.Selection, pseudonymised: Bool = false, at site: Site,
+    waiting: (UInt64) -> Void = { _ in }
+  ) async throws {
+    // A server never gets care, and an older daemon would not refuse it.
+    plan = try await Export(
+      selection, pseudonymised: pseudonymised, purpose: site.isServer ? .browsing : .care,
+      maximumFiles: Self.maximumFiles, at: site, waiting: waiting)
+    if !plan.isPseudonymised { _ = try await series(at: site) }
+  }
+
+  /// Throws unless these series can be given to one recipient with their names.
+  package static func check(_ series: [SeriesFiles]) throws(RPCError) {
+    let centrals = series.map(\.row.file)
+    let studies = Set(centrals.map(\.studyID))
+    guard Set(centrals.map(\.patientID)).count <= 1,
+      studies.count <= 1 || !centrals.contains(where: { $0.patient?.hasSeveralPeople == true })
+    else {
+      throw RPCError(
+        .invalidArgument, "media are for one person, and these studies may be of several people")
+    }
+    for one in series {
+      for var file in one.files {
+        guard file.metadata != nil, !file.isUnreadable else {
+          throw RPCError(.notEnoughShadows, "the file \(file.fileID.hex) cannot be read")
+        }
+        file.patient = one.row.file.patient
+        guard file.namesStranger else { continue }
+        throw RPCError(
+          .invalidArgument,
+          "the study \(file.studyID.hex) was assigned to another patient, and its files still name"
+            + " the former one; have the PACS send corrected files first")
+      }
+    }
+  }
+
+  private func series(at site: Site) async throws -> [SeriesFiles] {
+    var series: [SeriesFiles] = []
+    for page in plan.pages { series += try await plan.series(of: page, at: site) }
+    guard !plan.isPseudonymised else { return series }
+    if let lost = plan.withheld.first {
+      throw RPCError(.dataLoss, "\(lost.shownID.hex) cannot be handed over: \(lost.cause)")
+    }
+    try Self.check(series)
+    return series
+  }
+
+  package func write(to zip: ZipStream, from caller: Site) async throws -> BrowsableCounts {
+    let site = caller.with(purpose: plan.purpose)
+    var files = FileWriter(zip: zip, site: site)
+    var page = StudyPage(
+      pictureFailure: "The picture is not here. Unpack the whole ZIP file, and open it from there.")
+    var counts = BrowsableCounts()
+    for (number, series) in StudyPage.sorted(try await series(at: site)).enumerated() {
+      // A slow browser must hold little of the daemon's memory.
+      let step = site.isServer ? 1 : Self.filesPerCall
+      for start in stride(from: 0, to: series.files.count, by: step) {
+        try await files.add(Array(series.files[start...].prefix(step)))
+      }
+      let slides = series.slides
+      let shown = StudyPage.shown(of: slides)
+      let drawn = try await zip.addPictures(
+        shown.map { $0.request(among: slides.count) }, in: "pictures/\(number + 1)", from: site
+      ).compactMap { $0?.path }
+      page.add(series.row, sources: drawn, of: slides.count)
+      counts.ids.formUnion(series.files.flatMap(\.subjectIDs))
+      counts.pictures += drawn.count
+      counts.undrawn += shown.count - drawn.count
+    }
+    var omissions = files.omissions
+    for omission in plan.withheld + plan.notPseudonymised { omissions.add(omission) }
+    if !omissions.isEmpty { try await zip.add(omissions.bytes, named: OmissionTable.fileName) }
+    if !files.directory.isEmpty {
+      try await zip.add(files.directory.file(), named: MediaDirectory.fileName)
+    }
+    let index = page.bytes(originals: files.description, namesAsInFiles: namesAsInFiles)
+    try await zip.add(index, named: "index.html")
+    try await zip.finish()
+    return counts
+  }
+
+  /// Copies the originals, and collects their DICOMDIR.
+  private struct FileWriter {
+    let zip: ZipStream
+    let site: Site
+    private(set) var directory = MediaDirectory()
+    private(set) var omissions = OmissionTable()
+    private var otherFiles = 0
+
+    init(zip: ZipStream, site: Site) {
+      self.zip = zip
+      self.site = site
+    }
+
+    var description: Markup {
+      let dicom: Markup = """
+        Give your doctor the whole ZIP file or folder. Medical programs open the original files \
+        through the file DICOMDIR.
+        """
+      let others: Markup = " The folder OTHER has original files that are not in DICOM format."
+      return "<p>\(dicom.only(if: !directory.isEmpty))\(others.only(if: otherFiles > 0))</p>"
+    }
+
+    mutating func add(_ files: [FileEntry]) async throws {
+      let wanted = try files.map { file -> FileStream.File in
+        let instance = Instance(file)
+        let converts = instance.map {
+          $0.isConvertible && !TransferSyntax.suitsMedia($0.dicom.transferSyntax)
+        }
+        return (try FileID(received: file.fileID), converts == true)
+      }
+      let stream = FileStream(wanted, from: site)
+      for (file, (id, converts)) in Swift.zip(files, wanted) {
+        try zip.proceed()
+        let header: GetFileHeader
+        do { header = try await stream.next() } catch let error as RPCError
+          where converts && error.reason == .cannotConvert
+        {
+          let single = FileStream([(id, false)], from: site)
+          try await copy(file, try await single.next(), from: single, isConverted: false)
+          await single.finish()
+          continue
+        }
+        try await copy(file, header, from: stream, isConverted: converts)
+      }
+      await stream.finish()
+    }
+
+    private mutating func copy(
+      _ file: FileEntry, _ header: GetFileHeader, from stream: FileStream, isConverted: Bool
+    ) async throws {
+      var path: String?
+      var newStart: (bytes: [UInt8], replaces: Int) = ([], 0)
+      if file.metadata?.dicom != nil {
+        let limit = Media.headerBytes
+        var start = try await stream.header(maximumBytes: limit) ?? []
+        if start.isEmpty { start = try await stream.peek(limit) }
+        if let object = try? DicomObject(prefix: start) {
+          path = directory.add(object, ofPatient: file.patientID.hex)
+          if path != nil, let bytes = object.headerForMedia(replacingThatOf: start) {
+            newStart = (bytes, object.dataSetOffset)
+          }
+        }
+      }
+      guard directory.byteCount <= Media.maximumDirectoryBytes else {
+        throw TooWide(description: "The DICOMDIR is too large. Export fewer series.")
+      }
+      if path == nil { otherFiles += 1 }
+      let name = ExportManifest.name(of: header.metadata, or: "file")
+      let place = path ?? "OTHER/\(otherFiles)-\(name)"
+      if header.isPainted { omissions.add(painted: file, at: place) }
+      let sizeBytes = header.fileBytes - UInt64(newStart.replaces) + UInt64(newStart.bytes.count)
+      try await zip.begin(place, sizeBytes: sizeBytes)
+      if !newStart.bytes.isEmpty { try await zip.append(newStart.bytes) }
+      let request = GetFileRequest(fileID: file.fileID, uncompressed: isConverted)
+      try await relay(request, header, from: stream, after: newStart.replaces)
+    }
+
+    /// Appends a file without its first `skipped` bytes, and checks its digest.
+    private func relay(
+      _ request: GetFileRequest, _ header: GetFileHeader, from stream: FileStream,
+      after skipped: Int
+    ) async throws {
+      let digest = RunningDigest()
+      var readBytes = 0
+      var isWriting = false
+      func take(_ piece: ArraySlice<UInt8>) async throws {
+        digest.update(Array(piece))
+        let kept = piece.dropFirst(max(0, skipped - readBytes))
+        readBytes += piece.count
+        isWriting = true
+        if !kept.isEmpty { try await zip.append(Array(kept)) }
+        isWriting = false
+      }
+      do { try await stream.copy { try await take($0[...]) } } catch is RPCError where !isWriting {
+        // The call has broken off. Alone, the file gets its own error or another daemon.
+        var repeatedBytes = 0
+        _ = try await site.download(request) { _, piece in
+          let known = max(0, readBytes - repeatedBytes)
+          repeatedBytes += piece.count
+          try await take(piece.dropFirst(known))
+        }
+      }
+      let stored = header.metadata?.fileDigest ?? []
+      guard readBytes == header.fileBytes, stored.isEmpty || stored == digest.finish() else {
+        throw RPCError(.dataLoss, "the file \(request.fileID.hex) was changed in transit")
+      }
+    }
+  }
+}
+
+extension FileEntry {
+  /// Whether the file states a person who is not its patient, as after a move or a split.
+  fileprivate var namesStranger: Bool {
+    guard let metadata, metadata.dicom != nil, let patient else { return false }
+    let stated = PatientTraits(PatientAlias(statedIn: metadata))
+    // An emergency patient's placeholder names nobody.
+    if stated.isUnidentified || stated.id.isEmpty && stated.nameKey.isEmpty { return false }
+    if isSplitOff { return true }
+    let own = patient.aliases.filter { !$0.isUnconfirmed }.map(PatientTraits.init)
+    // Under one Patient ID, a single other value is a correction.
+    return !own.isEmpty
+      && !own.contains {
+        $0.difference(from: stated, isStrict: false) == nil
+          || $0.hasID(of: stated) && $0.personalDifferences(from: stated).count == 1
+      }
+  }
+}
