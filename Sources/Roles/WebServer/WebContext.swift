@@ -20,6 +20,9 @@ final class WebContext: Sendable {
   let usage = Locked(Usage())
   let running = ConcurrencyLimiter(
     name: "requests of one person", places: Dispatcher.maximumOfPerson, queueLimit: 224)
+  let visits = ConcurrencyLimiter(name: "requests of one study link", places: 4, queueLimit: 32)
+  /// Allows one check of a study link's code at a time, because this server has one count for each.
+  let codes = AdmissionGate(name: "codes of study links", places: 1, bytes: 1, queueLimit: 64)
   /// Limits the memory for JSON bodies.
   let bodies = AdmissionGate(name: "request bodies", places: 64, bytes: 32 << 20, queueLimit: 256)
   /// Limits the memory for DICOM objects, their attributes, and the answers to uploads.

@@ -20,6 +20,8 @@ final class FakeSite: Sendable {
     /// The contents of the files by their ids, and the number of calls that have asked for some.
     var files: [[UInt8]: [UInt8]] = [:]
     var fileCalls = 0
+    /// The catalogue. Each file is a series of its own.
+    var entries: [FileEntry] = []
   }
 
   let state = Locked(State())
@@ -44,6 +46,17 @@ final class FakeSite: Sendable {
       state.withLock { $0.labelRequests.append(request) }
       return ChangeReply(outcomes: request.changes.map { _ in TargetOutcome(changed: true) })
     }
+  }
+
+  func list(_ request: ListSeriesRequest) -> ListSeriesReply {
+    let entries = state.withLock { $0.entries }.filter {
+      !Set(request.ids).isDisjoint(with: [$0.patientID, $0.studyID, $0.seriesID, $0.fileID])
+    }
+    return ListSeriesReply(
+      items: entries.flatMap {
+        [ListedItem(item: .series(SeriesEntry(central: $0, files: 1)))]
+          + (request.withFiles ? [ListedItem(item: .file($0))] : [])
+      })
   }
 
   private func getFile(_ call: ServerCall<GetFileRequest, GetFileHeader>) async throws {

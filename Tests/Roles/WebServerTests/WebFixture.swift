@@ -10,7 +10,7 @@ import Testing
 
 @testable import WebServer
 
-/// A web server without sockets. One daemon answers for owner and user. Its catalogue is empty.
+/// A web server without sockets. One daemon answers for owner and user. Its catalogue is a fake.
 /// `make check WHAT=page` uses real daemons and a real browser.
 final class WebFixture: Sendable {
   let network: TestNetwork
@@ -20,12 +20,14 @@ final class WebFixture: Sendable {
   let daemons: FakeSite
   /// The caller and the stand-in of each call that has reached the daemon.
   let calls = Locked<[String]>([])
+  private let node: String
   private let server: Server
   private let context = Locked<WebContext?>(nil)
 
   var web: WebContext { context.withLock { $0! } }
 
-  init(daemons: FakeSite = FakeSite()) throws {
+  init(daemons: FakeSite = FakeSite(), node: String = "web-1") throws {
+    self.node = node
     self.daemons = daemons
     network = try TestNetwork()
     folder = try TemporaryDirectory()
@@ -34,9 +36,9 @@ final class WebFixture: Sendable {
         calls.withLock { $0.append("\(call.identity.node) by \(call.standIn?.node ?? "")") }
       }
       router.streaming(ImageUserMethods.listSeries) { call in
-        _ = try await call.receiveMessage()
+        let request = try await call.receiveMessage()
         note(call.context)
-        try await call.send(ListSeriesReply())
+        try await call.send(daemons.list(request))
       }
       router.unary(ImageOwnerMethods.checkFiles) { request, call in
         note(call)
@@ -55,7 +57,7 @@ final class WebFixture: Sendable {
   func restart() throws {
     let web = try WebContext(
       WebSettings(listen: Address(host: "127.0.0.1", port: 1), url: "https://cases.example"),
-      identity: network.identity(.web, "web-1"), stateDirectory: folder.path,
+      identity: network.identity(.web, node), stateDirectory: folder.path,
       site: SiteChannels(count: 1) { (try channel(), try channel()) }, audit: network.audit,
       logger: network.log.logger, clock: clock, fetch: provider.fetch)
     context.withLock { $0 = web }

@@ -46,7 +46,7 @@ struct Route: Sendable {
     return zip(pattern, path).filter { $0.0 == nil }.map { String($1) }
   }
 
-  static let all = api + DicomWebRoutes.all
+  static let all = api + DicomWebRoutes.all + RecipientRoutes.all
 
   private static let api: [Route] = [
     Route("GET /api/cases") { try await CaseRoutes(context: $0).list() },
@@ -97,6 +97,9 @@ struct Route: Sendable {
     Route("GET /api/lists/{id}") { try await ListRoutes(context: $0).describe() },
     Route("PATCH /api/lists/{id}") { try await ListRoutes(context: $0).change() },
     Route("DELETE /api/lists/{id}") { try await ListRoutes(context: $0).delete() },
+    Route("GET /api/links") { try await StudyLinkRoutes(context: $0).list() },
+    Route("POST /api/links") { try await StudyLinkRoutes(context: $0).make() },
+    Route("DELETE /api/links/{id}") { try await StudyLinkRoutes(context: $0).revoke() },
     Route("GET /api/tokens") { TokenRoutes(context: $0).list() },
     Route("POST /api/tokens") { try await TokenRoutes(context: $0).make() },
     Route("DELETE /api/tokens/{id}") { try await TokenRoutes(context: $0).revoke() },
@@ -219,8 +222,11 @@ struct Dispatcher {
   ) async throws
     -> HTTPResponse
   {
-    let leave = try await context.web.running.enter(
-      Identity.person(named: context.site.person.node))
+    // A recipient must not use up the requests of the link's maker.
+    let leave =
+      context.login.kind == .studyLink
+      ? try await context.web.visits.enter(context.login.id)
+      : try await context.web.running.enter(Identity.person(named: context.site.person.node))
     var isStreaming = false
     defer {
       if !isStreaming { leave() }

@@ -35,7 +35,9 @@ final class RequestContext: Sendable {
 
   /// Stops a long request whose login has been revoked.
   func requireLogin() throws(Problem) {
-    guard web.logins.lasts(login) else { throw Problem(401, "The login has ended.") }
+    guard web.logins.lasts(login), login.kind != .studyLink || web.siteLogins.isFresh else {
+      throw Problem(401, "The login has ended.")
+    }
   }
 
   /// Returns the id in the path.

@@ -14,7 +14,8 @@ struct LoginCalls {
       switch request.subject {
       case .provider(let provider): try await admit(provider, context)
       case .account(let account): try await admit(account, context)
-      case nil: throw RPCError(.invalidArgument, "name a provider or an account")
+      case .studyLinks: try await allowStudyLinks(context)
+      case nil: throw RPCError(.invalidArgument, "name a provider, an account or study links")
       }
     }
     router.unary(WebServerMethods.endLogins) { try await end($0, $1) }
@@ -90,6 +91,16 @@ struct LoginCalls {
     return WebStatusReply(url: web.settings.url, token: secret)
   }
 
+  private func allowStudyLinks(_ context: CallContext) async throws -> WebStatusReply {
+    context.audit(detail: "study links")
+    try await Site.retrying { try await web.siteLogins.sync() }
+    if !web.logins.allowsStudyLinks {
+      let setting = SiteSetting(linkPermission: Runtime.entropy.bytes(16))
+      try await Site.retrying { try await web.siteLogins.sync([setting]) }
+    }
+    return status
+  }
+
   private func end(_ request: EndLoginsRequest, _ context: CallContext) async throws
     -> EndLoginsReply
   {
@@ -102,7 +113,15 @@ struct LoginCalls {
       context.audit(detail: "the provider")
       count = try await web.siteLogins.end(
         committing: [SiteSetting(provider: nil)], where: \.isOfProvider)
-    case nil: throw RPCError(.invalidArgument, "name a person or the provider")
+    case .studyLinks:
+      context.audit(detail: "all study links")
+      count = try await web.siteLogins.end(committing: [SiteSetting(linkPermission: [])]) {
+        $0.kind == .studyLink
+      }
+    case .studyLink(let id):
+      context.audit(detail: "the study link \(id.shortened(toBytes: 16))")
+      count = try await web.siteLogins.end { $0.kind == .studyLink && $0.id == id }
+    case nil: throw RPCError(.invalidArgument, "name a person, the provider or study links")
     }
     return EndLoginsReply(logins: UInt32(count))
   }
@@ -120,6 +139,14 @@ struct LoginCalls {
     }
     // List only as many people as fit into a message.
     let latest = people.sorted { $0.usedAtMilliseconds > $1.usedAtMilliseconds }.prefix(4000)
-    return WebStatusReply(url: web.settings.url, provider: provider, people: Array(latest))
+    let links = logins.filter { $0.kind == .studyLink }.sorted { $0.createdAt > $1.createdAt }.map {
+      OpenStudyLink(
+        linkID: $0.id, person: $0.identity?.name ?? "", recipient: $0.name,
+        studyID: $0.studyLink?.studyID ?? [], endsAtMilliseconds: $0.endsAt,
+        wrongCodes: LinkCodes(web: web).wrongCodes(of: $0))
+    }
+    return WebStatusReply(
+      url: web.settings.url, provider: provider, people: Array(latest),
+      allowsStudyLinks: web.logins.allowsStudyLinks, studyLinks: links)
   }
 }

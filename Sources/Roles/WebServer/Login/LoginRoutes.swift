@@ -146,6 +146,7 @@ struct LoginRoutes {
       "site": .string(web.identity.site),
       "roles": JSONValue(context.site.person.roles.map(\.rawValue)),
       "ends_at": .time(context.login.endsAt), "viewer": .bool(web.settings.viewerURL != nil),
+      "links": .bool(web.logins.allowsStudyLinks),
       "stand_ins": JSONValue(web.standIns.withLock { $0 }),
       "attributes": .list(Attribute.all.map(\.json)),
     ])

@@ -30,6 +30,14 @@ final class LoginStore: Sendable {
   var provider: IdentityProvider? { logins.withLock { $0.provider } }
   var all: [WebLogin] { logins.withLock { $0.all(at: now) } }
 
+  var linkPermission: [UInt8] { logins.withLock { $0.linkPermission } }
+  var allowsStudyLinks: Bool { !linkPermission.isEmpty }
+
+  /// Returns the entries in which the servers count the wrong codes of a study link.
+  func wrongCodes(of link: WebLogin) -> [WebLogin] {
+    logins.withLock { $0.wrongCodes[link.digest] ?? [] }
+  }
+
   var sharesSessions: Bool {
     get { logins.withLock { $0.sharesSessions } }
     set { logins.withLock { $0.sharesSessions = newValue } }

@@ -14,12 +14,19 @@ struct Logins {
   /// The time after a person's last login at which that person's tokens end.
   static let maximumAbsence = Duration.days(7)
   static let maximumOfPerson = 32
+  /// The most study links of a site. With their counts of wrong codes, they leave room for tokens
+  /// among its settings.
+  static let maximumStudyLinks = 1000
   private static let maximumLogins = 20_000
   /// The number of settings up to which sessions are shared. It leaves room for tokens among the
   /// 4,096 settings of a site.
   private static let settingsForSessions = 3000
 
   private(set) var provider: IdentityProvider?
+  /// The officers' permission for study links, or empty. A link lasts only under its own.
+  private(set) var linkPermission: [UInt8] = []
+  /// The servers' counts of wrong codes, by the digests of their study links.
+  private(set) var wrongCodes: [[UInt8]: [WebLogin]] = [:]
   /// Whether the site has other web servers, which need the links and sessions too.
   var sharesSessions = false
   private let idleTimeout: Duration
@@ -32,6 +39,7 @@ struct Logins {
 
   init(_ state: WebState = WebState(), idleTimeout: Duration) {
     provider = state.provider
+    linkPermission = state.linkPermission
     self.idleTimeout = idleTimeout
     for login in state.logins {
       if login.kind == .revocation {
@@ -50,10 +58,10 @@ struct Logins {
       logins: (Array(entries.values) + Array(revocations.values) + Array(lastLogins.values)).sorted
       {
         $0.digest.lexicographicallyPrecedes($1.digest)
-      })
+      }, linkPermission: linkPermission)
   }
 
-  /// Takes tokens and provider from the site's settings, and applies their new revocations.
+  /// Takes tokens, study links and provider from the site's settings, and applies new revocations.
   ///
   /// - Parameter revokedKeys: the keys of revoked certificates.
   /// - Returns: the changes that the settings need.
@@ -73,7 +81,7 @@ struct Logins {
     }
     for (setting, state) in zip(settings, states) {
       if setting.id == SiteSetting.providerID { admitted = state.provider }
-      guard var login = state.logins.first else { continue }
+      guard var login = state.logins.first, !login.belongsToStudyLink else { continue }
       let isRevoked = revocations[login.digest] != nil || revokedKeys.contains(login.keyDigest)
       if login.end <= now
         || login.kind == .token && (isRevoked || limited(login, at: now) == nil)
@@ -94,6 +102,7 @@ struct Logins {
       remove { !$0.isInSettings && $0.keyDigest.isEmpty }
     }
     provider = admitted
+    changes += adoptStudyLinks(in: states, revokedKeys: revokedKeys, at: now)
     let room = sharesSessions ? max(0, Self.settingsForSessions - settings.count) : 0
     for var login in entries.values.filter({ !$0.isInSettings && isValid($0, at: now) }).prefix(
       room)
@@ -101,12 +110,36 @@ struct Logins {
       login.isShared = true
       changes.append(SiteSetting(login: login))
     }
-    let news = Set(entries.values.filter { $0.kind == .token || sharesSessions }.map(\.holder))
+    let news = Set(entries.values.filter { $0.isInSettings || sharesSessions }.map(\.holder))
       .compactMap {
         lastLogins[$0]
       }
       .filter { $0.creation > published[$0.name, default: Timestamp.earliest] && now < $0.end }
     return changes + news.map(SiteSetting.init(login:))
+  }
+
+  /// Takes the study links from the settings, after the tokens and the last logins on which they
+  /// depend. Returns the changes that delete those which have ended.
+  private mutating func adoptStudyLinks(
+    in states: [WebState], revokedKeys: Set<[UInt8]>, at now: Timestamp
+  ) -> [SiteSetting] {
+    linkPermission = states.first { !$0.linkPermission.isEmpty }?.linkPermission ?? []
+    let all = states.flatMap(\.logins)
+    // A server of an older version revokes a person without deleting the person's study links.
+    let people = all.filter { $0.kind == .revocation && !$0.name.isEmpty }
+    for link in all where link.kind == .studyLink {
+      let isRevoked =
+        revocations[link.digest] != nil || revokedKeys.contains(link.keyDigest)
+        || people.contains {
+          link.isOf(name: $0.name) && link.creation < $0.end - Self.sessionLifetime
+        }
+      entries[link.digest] = link
+      if isRevoked || !isValid(link, at: now) { entries[link.digest] = nil }
+    }
+    wrongCodes = Dictionary(grouping: all.filter { $0.kind == .wrongCodes }, by: \.parent)
+    return all.filter {
+      $0.belongsToStudyLink && entries[$0.kind == .studyLink ? $0.digest : $0.parent] == nil
+    }.map { SiteSetting(id: SiteSetting(login: $0).id) }
   }
 
   /// Takes a link or a session from the settings, and returns the change that its setting needs.
@@ -156,13 +189,17 @@ struct Logins {
   func limited(_ login: WebLogin, at now: Timestamp) -> WebLogin? {
     if login.isService || login.kind == .link { return login }
     guard let own = login.identity else { return nil }
+    let isStudyLink = login.kind == .studyLink
     guard let last = lastLogins[Identity.person(named: own.node)] else {
       // The record of the last login has expired, or has not arrived yet.
-      return now < login.creation + Self.sessionLifetime ? login : nil
+      return now < login.creation + (isStudyLink ? Self.maximumAbsence : Self.sessionLifetime)
+        ? login : nil
     }
-    if last.person == login.person { return now < last.end ? login : nil }
+    // The recipient of a study link has been told its end, so its first week is certain.
+    let end = isStudyLink ? max(last.end, login.creation + Self.maximumAbsence) : last.end
+    if last.person == login.person { return now < end ? login : nil }
     let roles = last.identity?.tokenRoles.intersection(own.roles) ?? []
-    guard now < last.end,
+    guard now < end,
       let person = Identity(cluster: own.cluster, roles: roles, node: own.node)
     else { return nil }
     var limited = login
@@ -180,13 +217,22 @@ struct Logins {
 
   /// Adds a login with a new secret, and returns the secret. If the person has too many links or
   /// sessions, the one that was unused for the longest time ends.
-  mutating func add(_ login: WebLogin, at now: Timestamp) throws(Problem) -> String {
+  ///
+  /// - Parameter chosen: a new random secret that the caller has needed earlier.
+  mutating func add(_ login: WebLogin, secret chosen: String? = nil, at now: Timestamp)
+    throws(Problem) -> String
+  {
     removeEnded(at: now)
     let own = entries.values.filter {
       $0.kind == login.kind && $0.parent.isEmpty == login.parent.isEmpty
         && $0.holder == login.holder
     }
-    if own.count >= Self.maximumOfPerson {
+    if login.kind == .studyLink {
+      guard entries.values.count(where: { $0.kind == .studyLink }) < Self.maximumStudyLinks else {
+        throw Problem(
+          409, "The site has \(Self.maximumStudyLinks) links.", advice: "Revoke one first.")
+      }
+    } else if own.count >= Self.maximumOfPerson {
       guard login.kind != .token, let oldest = own.min(by: { $0.usedAt < $1.usedAt }) else {
         throw Problem(409, "You have \(Self.maximumOfPerson) tokens.", advice: "Revoke one first.")
       }
@@ -195,7 +241,8 @@ struct Logins {
     guard entries.count < Self.maximumLogins else {
       throw Problem(429, "The server has too many logins.")
     }
-    let secret = (login.kind == .token ? Self.tokenPrefix : "") + Runtime.entropy.bytes(32).hex
+    let secret =
+      chosen ?? (login.kind == .token ? Self.tokenPrefix : "") + Runtime.entropy.bytes(32).hex
     var login = login
     login.digest = sha256(Array(secret.utf8))
     login.createdAt = now.milliseconds
@@ -265,6 +312,7 @@ struct Logins {
     switch login.kind {
     case .link: return now < login.creation + Self.linkLifetime
     case .session: return now < login.lastUse + idleTimeout
+    case .studyLink: return !linkPermission.isEmpty && login.studyLink?.permission == linkPermission
     default: return true
     }
   }
@@ -299,8 +347,13 @@ extension WebLogin {
   var lastUse: Timestamp { Timestamp(milliseconds: usedAt) }
   var end: Timestamp { Timestamp(milliseconds: endsAt) }
 
-  var isInSettings: Bool { kind == .token || isShared }
+  var isInSettings: Bool { kind == .token || kind == .studyLink || isShared }
+  var belongsToStudyLink: Bool { kind == .studyLink || kind == .wrongCodes }
   var isOfProvider: Bool { keyDigest.isEmpty && !isService }
+
+  /// Whether this is a session that may make lasting credentials. Emergency access lasts one hour,
+  /// and must not be prolonged. Clocks may differ.
+  var isOrdinarySession: Bool { kind == .session && end > creation + Duration.hours(2) }
 
   /// Whether the login belongs to the person with this name.
   ///
@@ -308,6 +361,6 @@ extension WebLogin {
   func isOf(name: String) -> Bool {
     Identity.person(named: identity?.name ?? "") == Identity.person(named: name)
   }
-  /// The id of a token in the API. It is no secret.
+  /// The id of a token or a study link in the API. It is no secret.
   var id: String { Array(digest.prefix(8)).hex }
 }

@@ -31,22 +31,22 @@ final class SiteLogins: Sendable {
     lookups = Locked(TokenBucket(capacity: 4, perSecond: 1, at: clock.now))
   }
 
-  private var isFresh: Bool {
+  var isFresh: Bool {
     guard let end = freshUntil.withLock({ $0 }) else { return false }
     return clock.now < end
   }
 
-  /// Returns the valid token with this secret, or nil. Throws 503 if the cache is too old and
-  /// cannot be refreshed.
-  func token(secret: String) async throws(Problem) -> WebLogin? {
-    if isFresh, let token = cache.find(.token, secret: secret) { return token }
+  /// Returns the valid token or study link with this secret, or nil. Throws 503 if the cache is too
+  /// old and cannot be refreshed.
+  func token(_ kind: LoginKind = .token, secret: String) async throws(Problem) -> WebLogin? {
+    if isFresh, let token = cache.find(kind, secret: secret) { return token }
     if lookups.withLock({ $0.take(at: clock.now) }) { try? await sync() }
     guard isFresh else {
       throw Problem(
         503, "The token cannot be checked, because a server of SFMedIR does not answer.",
         advice: Problem.askAdministrator)
     }
-    return cache.find(.token, secret: secret)
+    return cache.find(kind, secret: secret)
   }
 
   /// Returns the valid session with this secret, or nil. Another server may have begun the session.
@@ -101,14 +101,14 @@ final class SiteLogins: Sendable {
     return known + further
   }
 
-  /// Creates a token, and returns it with its secret when all servers can find it.
+  /// Creates a token or a study link, and returns it with its secret when all servers can find it.
   ///
   /// - Parameter confirm: runs last. If it throws, the token ends.
-  func issue(_ wanted: WebLogin, confirm: () throws -> Void = {}) async throws -> (
-    token: WebLogin, secret: String
-  ) {
+  func issue(_ wanted: WebLogin, secret: String? = nil, confirm: () throws -> Void = {})
+    async throws -> (token: WebLogin, secret: String)
+  {
     let (secret, last) = try await cache.change {
-      (try $0.add(wanted, at: $1), $0.lastLogin(of: wanted.holder))
+      (try $0.add(wanted, secret: secret, at: $1), $0.lastLogin(of: wanted.holder))
     }
     var token = wanted
     token.digest = sha256(Array(secret.utf8))
@@ -157,6 +157,14 @@ final class SiteLogins: Sendable {
 extension SiteSetting {
   static let maximumBytes = 8 << 10
   static let providerID = Array("login provider 1".utf8)
+  static let linkPermissionID = Array("study links on 1".utf8)
+
+  /// Creates the setting that allows study links.
+  ///
+  /// - Parameter linkPermission: empty deletes the setting.
+  init(linkPermission: [UInt8]) {
+    self.init(id: Self.linkPermissionID, value: WebState(linkPermission: linkPermission).encoded())
+  }
 
   init(login: WebLogin) {
     self.init(id: Array(login.digest.prefix(16)), value: WebState(logins: [login]).encoded())

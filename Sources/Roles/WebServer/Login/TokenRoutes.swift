@@ -19,8 +19,7 @@ struct TokenRoutes {
   func make() async throws -> HTTPResponse {
     let session = context.login
     let person = context.site.person
-    // Emergency access lasts one hour, and must not be prolonged. Clocks may differ.
-    guard session.kind == .session, session.end > session.creation + Duration.hours(2) else {
+    guard session.isOrdinarySession else {
       throw Problem(
         403, "Only a new session on the page can make a token.", advice: "Log in again.")
     }
