@@ -21,6 +21,7 @@ import {
   reload as reloadView,
   state,
 } from "/dom.js";
+import { askForPages, viewEditor, viewOf } from "/teaching.js";
 
 const MAXIMUM_ENTRIES = 1000;
 
@@ -73,7 +74,9 @@ function listPicker(lists, startsNew, onChange = () => {}) {
   };
 }
 
-export async function askToSave({ source, frame }) {
+export async function askToSave(viewer) {
+  const { source } = viewer.slice;
+  const { frame, view } = viewOf(viewer);
   const [file, { lists }] = [source.split("/")[1], await get("lists")];
   const picker = listPicker(lists, false, update);
   const { fields, read, write } = noteFields("", "");
@@ -91,8 +94,10 @@ export async function askToSave({ source, frame }) {
     if (entry) write(entry);
   }
   await update();
-  ask("Save to a list", [...picker.fields, warning, fields], "Save", async () => {
-    notify(`Saved to ${(await picker.put([{ id: file, frame, ...read() }])).name}.`);
+  const editor = viewEditor({ source, frame }, view);
+  const texts = h("div.teaching-texts", picker.fields, warning, fields);
+  ask("Save to a list", [texts, editor.element], "Save", async () => {
+    notify(`Saved to ${(await picker.put([{ id: file, ...editor.read(), ...read() }])).name}.`);
   });
 }
 
@@ -144,7 +149,9 @@ export function askToExport(what, parameters, resolve) {
   ask(`Export ${what}`, fields, "Download", async (signal, report) => {
     const json = resolve && { cases: (await resolve(signal, report)).map(({ id }) => id) };
     report("Preparing the file");
-    const leftOut = await download({ ...parameters, pseudonymised: nameless.checked }, json);
+    const ticket = await download({ ...parameters, pseudonymised: nameless.checked }, json);
+    const { left_out_ids: ids, left_out_causes: causes } = ticket;
+    const leftOut = ids.map((id, at) => ({ id, cause: causes[at] }));
     if (leftOut.length === 0) return notify("The download has begun.");
     const files = counted(leftOut.length, "file");
     const show = button("Show why", () => showLeftOut(leftOut));
@@ -168,7 +175,13 @@ export function sheet(title, path, signal, draw) {
 
 export function lists({ signal }) {
   return sheet("Lists", "lists", signal, (answer) => [
-    h("div.heading", h("h1", "Lists")),
+    h(
+      "div.heading",
+      h("h1", "Lists"),
+      session.person.links &&
+        session.has("reader") &&
+        h("a", { href: "#links" }, "Your links to studies"),
+    ),
     answer.lists.length
       ? h(
           "div.rows",
@@ -211,7 +224,10 @@ export function list({ id, parameters, signal }) {
       }),
       h("span.gap"),
       button("Copy link", () => copyLink()),
-      found.entries.length > 0 && button("Export", () => askToExport("the list", { list: id })),
+      found.entries.length > 0 && [
+        button("Teaching pages", () => askForPages(id)),
+        button("Export", () => askToExport("the list", { list: id })),
+      ],
       found.own && [
         button("Rename", () => rename(found, reload)),
         button("Delete", () => remove(found)),
@@ -231,15 +247,28 @@ export function list({ id, parameters, signal }) {
 }
 
 function row(owner, entry, at, isHidden, reload) {
-  const found = { ...entry.case, frame: entry.frame };
+  const [center, width] = entry.view?.window ?? [];
+  const found = { ...entry.case, frame: entry.frame, window: width && { center, width } };
   const href = link(`case/${found.file_id}`, { list: owner.id, ...(isHidden && { hide: true }) });
   const title = (!isHidden && (entry.label || diagnosis(found))) || `Case ${at + 1}`;
   const edit = () => {
     const { fields, read } = noteFields(entry.label, entry.note);
-    ask("Edit the note", fields, "Save", async () => {
-      await change(owner.id, { put: [{ id: found.file_id, frame: entry.frame, ...read() }] });
+    const editor = viewEditor({ source: `files/${found.file_id}`, frame: entry.frame }, entry.view);
+    ask("Edit the note", [h("div.teaching-texts", fields), editor.element], "Save", async () => {
+      await change(owner.id, { put: [{ id: found.file_id, ...editor.read(), ...read() }] });
       await reload();
     });
+  };
+  const mover = (text, name, step) => {
+    const other = owner.entries[at + step]?.case.file_id;
+    const id = `${name}-${found.file_id}`;
+    const move = async () => {
+      await change(owner.id, { order: step < 0 ? [found.file_id, other] : [other, found.file_id] });
+      await reload();
+      document.getElementById(id)?.focus();
+    };
+    const label = `Move case ${at + 1} ${name}`;
+    return button(text, move, { id, disabled: !other, "aria-label": label });
   };
   const drop = () =>
     ask(
@@ -273,7 +302,11 @@ function row(owner, entry, at, isHidden, reload) {
         !isHidden && h("p.report", entry.note),
       ),
     ),
-    owner.own && !isHidden && [button("Edit", edit), button("Remove", drop)],
+    owner.own && !isHidden && [
+        owner.entries.length > 1 && h("div.group", mover("↑", "up", -1), mover("↓", "down", 1)),
+        button("Edit", edit),
+        button("Remove", drop),
+      ],
   );
 }
 
