@@ -107,6 +107,12 @@ static const struct {
     {"review-boxes.js", (const unsigned char[]){
 #embed "../WebServer/Page/review-boxes.js" suffix(, 0)
     }},
+    {"handover.js", (const unsigned char[]){
+#embed "../WebServer/Page/handover.js" suffix(, 0)
+    }},
+    {"teaching.js", (const unsigned char[]){
+#embed "../WebServer/Page/teaching.js" suffix(, 0)
+    }},
     {"review-parts.js", (const unsigned char[]){
 #embed "../WebServer/Page/review-parts.js" suffix(, 0)
     }},

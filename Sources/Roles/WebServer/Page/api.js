@@ -57,7 +57,7 @@ export function request(method, path, options = {}) {
   const attempt = (origin, signal) => send(origin, method, path, options, signal);
   // A login belongs to the server of the page.
   if (options.token) return attempt("", options.signal);
-  const makesAnother = method === "POST" && ["tokens", "lists"].includes(path);
+  const makesAnother = method === "POST" && ["tokens", "lists", "links"].includes(path);
   return atAnyServer(attempt, options.signal, !makesAnother);
 }
 
@@ -102,12 +102,12 @@ export async function retrying(attempt, signal, seconds = 30) {
   }
 }
 
-// Returns the id and the cause of each file that has no pseudonymised form.
+// Starts a download, and returns what POST /api/downloads has answered.
 export async function download(parameters, json) {
   const ticket = await request("POST", `downloads?${new URLSearchParams(parameters)}`, { json });
   const href = serverInUse() + ticket.url;
   Object.assign(document.createElement("a"), { href, download: "" }).click();
-  return ticket.left_out_ids.map((id, index) => ({ id, cause: ticket.left_out_causes[index] }));
+  return ticket;
 }
 
 // Yields the matching cases page by page.

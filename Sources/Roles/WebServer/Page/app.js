@@ -18,6 +18,7 @@ import {
 import { addAttributes } from "/filters.js";
 import { findings } from "/findings.js";
 import { followDrops } from "/drop.js";
+import { links } from "/handover.js";
 import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
@@ -41,6 +42,7 @@ const VIEWS = new Map(
     patients,
     review,
     tokens,
+    links,
     health,
     findings,
   }),

@@ -20,6 +20,7 @@ import { FILTERS, Filters, only, uncomparedText } from "/filters.js";
 import { groupNote, offersFindings } from "/findings.js";
 import { Linking } from "/linking.js";
 import { Stack, windowOfCT, windowText, withQuery } from "/stack.js";
+import { keptMarks, showView } from "/teaching.js";
 import { KEYS, Viewer } from "/viewer.js";
 
 const OPTIONS = ["k", "frame", "region", "every_series", "any_kind", "robust", "head"];
@@ -153,7 +154,9 @@ class Reading {
     Object.assign(this, { shown: found, study: [], marks: [] });
     const remark = found.rank && "best match";
     const window = found.modality === "CT" ? this.window : null;
-    viewer.start({ ...sliceOf(found), window, remark }, boxOf(found.matched_box));
+    const view = found === item.found ? item.entry?.view : null;
+    viewer.start({ ...sliceOf(found), window, remark, tile: view?.tile }, boxOf(found.matched_box));
+    if (view) showView(viewer, view);
     this.onOpen?.();
     this.describe();
     const isCurrent = () => this.item === item && this.shown === found;
@@ -217,6 +220,8 @@ class Reading {
       if (item.card) this.setItems(this.items, this.more);
       if (item.card) this.item.card.ariaCurrent = true;
     };
+    const kept = item.isHidden ? [] : keptMarks(sliceOf(item.found), item.entry?.view);
+    this.viewer.setMarks(kept);
     fill(this.aside, details(shown, { ...item, viewer: this.viewer, marks, onReveal, onChange }));
     if (focus) document.getElementById(focus)?.focus();
   }

@@ -88,7 +88,7 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
     h(
       "div.actions",
       button("Search from here", () => viewer.search(), { id: "from-here", className: "primary" }),
-      button("Save to a list", () => askToSave(viewer.slice), { id: "save" }),
+      button("Save to a list", () => askToSave(viewer), { id: "save" }),
       found.own &&
         !isHidden &&
         session.has("uploader") &&

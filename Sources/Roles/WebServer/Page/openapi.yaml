@@ -56,13 +56,19 @@ x-shared:
      *patient, *uid, *within, *searchable,
      {name: pseudonymised, in: query, schema: {type: boolean},
       description: "The form for researchers. The field `Left-Out-Files` counts the files without it."},
+     {name: media, in: query, schema: {type: boolean},
+      description: "For one person: DICOM files with a DICOMDIR, and index.html with pictures and reports. At most 40,000 files."},
+     {name: pages, in: query, schema: {type: boolean},
+      description: "With `list`: teaching pages without names. The fields `Left-Out-Cases` and `Left-Out-Notes` count what stays."},
+     {name: notes, in: query, schema: {type: boolean},
+      description: "With `pages`: you have checked that the titles and notes name nobody."},
      {name: list, in: query, schema: *id,
       description: The cases of this list. It excludes the filters.}]
   id: &path_id {name: id, in: path, required: true, schema: *id,
                 description: "The id of a patient, a study, a series or a file. Below /api/lists, the id of a list."}
   short_id: &path_short_id
     {name: id, in: path, required: true, schema: &short_id {type: string, pattern: "^[0-9a-f]{16}$"},
-     description: "The id of the kept query or of the token, from the answer that made it."}
+     description: "The id of the kept query, the token or the link, from the answer that made it."}
   frame: &frame {name: frame, in: query, schema: {type: integer, minimum: 1, maximum: 1000000},
                  description: "The frame of the file, from 1. Default: the middle one."}
   size: &size {name: size, in: query, schema: {type: integer, minimum: 16, maximum: 4096},
@@ -116,6 +122,7 @@ x-shared:
       description: |
         patient/study/series/file, and manifest.csv with a row for each file. A file that cannot be
         fetched has only a row, with its problem. If a server fails, the connection breaks.
+        With `media` or `pages` there is no manifest, and it also breaks if a file cannot be fetched.
       content: {application/zip: {schema: {type: string, format: binary}}}
   done: &done {<<: *problems, "204": {description: Done.}}
 
@@ -827,7 +834,8 @@ paths:
         <<: *problems
         "201":
           description: The path of the link, and the number and the ids of the files without a pseudonymised form.
-          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts, left_out_causes: *texts}}}}
+          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts, left_out_causes: *texts,
+                    left_out_cases: {type: integer}, left_out_notes: {type: integer}}}}}
   /api/cases/{id}/viewer:
     post:
       operationId: makeViewerLink
@@ -937,6 +945,8 @@ paths:
               properties:
                 name: {type: string, maxLength: 200}
                 remove: {type: array, maxItems: 1000, items: *id}
+                order: {type: array, maxItems: 1000, items: *id,
+                        description: "Files of the list. Their entries take this order, in the places that they have."}
                 put:
                   type: array
                   maxItems: 1000
@@ -950,8 +960,53 @@ paths:
                       frame: {type: integer, minimum: 0, maximum: 1000000, description: "From 1. 0: the middle one."}
                       label: {type: string, maxLength: 200}
                       note: {type: string, maxLength: 4000}
+                      view: &view
+                        type: [object, "null"]
+                        description: How the frame is shown. Without it, an entry keeps its view unless its frame changes. An empty one removes it.
+                        additionalProperties: false
+                        properties:
+                          window: {type: [array, "null"], minItems: 2, maxItems: 2, items: {type: number}, description: "Centre and width; null for the file's."}
+                          inverted: {type: boolean}
+                          zoom: {type: number, minimum: 0.1, maximum: 100, description: 1 fits the picture.}
+                          x: {type: number, minimum: -100, maximum: 100, description: "The move to the right, as a share of the picture's width."}
+                          "y": {type: number, minimum: -100, maximum: 100, description: "The move down, as a share of its height."}
+                          tile: {type: integer, minimum: 0, maximum: 1023, description: "The tile of a mosaic, from 0."}
+                          boxes: {type: array, maxItems: 32, description: "Each is x, y, width and height in displayed pixels.",
+                                  items: {type: array, minItems: 4, maxItems: 4, items: {type: integer, minimum: 0}}}
       responses: {<<: *problems, "200": *a_list}
     delete: {operationId: deleteList, summary: Delete your list, responses: *done}
+  /api/links:
+    get:
+      operationId: getLinks
+      summary: Your links to studies, the latest first
+      responses:
+        <<: *problems
+        "200":
+          description: Without their addresses and codes.
+          content:
+            application/json:
+              schema: {type: object, required: [allowed, links],
+                       properties: {allowed: {type: boolean}, links: {type: array, items: &link {$ref: "#/components/schemas/Link"}}}}
+    post:
+      operationId: makeLink
+      summary: Make a link that opens one study of your site for one recipient; an officer must have allowed links
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [id, recipient]
+              additionalProperties: false
+              properties:
+                id: {<<: *id, description: The id of the study.}
+                recipient: {type: string, minLength: 1, maxLength: 200, description: "Who gets the link. The audit keeps it."}
+                days: {type: integer, minimum: 1, maximum: 30, default: 7}
+      responses:
+        <<: *problems
+        "201": {description: The only answer with the address and the code. Pass them on separately., content: {application/json: {schema: *link}}}
+  /api/links/{id}:
+    delete: {operationId: revokeLink, summary: Revoke your link, parameters: [*path_short_id], responses: *done}
   /api/tokens:
     get:
       operationId: getTokens
@@ -1012,6 +1067,7 @@ paths:
                 required: [name, title, site, roles, ends_at]
                 properties: {name: {type: string, description: As in the audit.}, title: {type: string},
                              viewer: {type: boolean, description: The site has an OHIF.},
+                             links: {type: boolean, description: The site allows links to studies.},
                              attributes: {type: array, items: {type: object},
                                           description: "The searchable attributes: name, title, is_text and for_researchers."},
                              stand_ins: {type: array, items: {type: string},
@@ -1275,7 +1331,14 @@ components:
           items:
             type: object
             required: [case, frame, label, note]
-            properties: {case: *case, frame: {type: integer}, label: {type: string}, note: {type: string}}
+            properties: {case: *case, frame: {type: integer}, label: {type: string}, note: {type: string}, view: *view}
+    Link:
+      type: object
+      required: [id, study_id, recipient, created_at, ends_at, wrong_codes, locked]
+      properties: {id: *short_id, study_id: *id, recipient: {type: string}, created_at: *time, ends_at: *time,
+                   wrong_codes: {type: integer}, locked: {type: boolean, description: It has had ten wrong codes.},
+                   case: {anyOf: [*case, {type: "null"}], description: "In the list: a series of the study, or null if the link opens nothing."},
+                   url: {type: string}, code: {type: string}}
     Token:
       type: object
       required: [id, name, roles, created_at, used_at, ends_at]

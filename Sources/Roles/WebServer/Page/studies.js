@@ -12,6 +12,7 @@ import {
   studyDate,
 } from "/cases.js";
 import { button, h, joined, link, table } from "/dom.js";
+import { handOverButton } from "/handover.js";
 import { moveButton } from "/patients.js";
 
 const distinct = (study, read) => [...new Set(study.map(read).filter(Boolean))];
@@ -130,6 +131,7 @@ export function timeline(studies, selection) {
         studyBox(study, selection),
         h("h2", heading),
         h("span.muted.gap", facts),
+        handOverButton(first),
         moveButton(first, heading),
         viewerButton(study),
       ),
