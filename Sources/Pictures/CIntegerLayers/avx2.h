@@ -19,6 +19,7 @@ static inline size_t rounded_up(size_t count, size_t unit) {
 #include <immintrin.h>
 
 #define AVX2 __attribute__((target("avx2,fma")))
+#define VNNI __attribute__((target("avx2,fma,avx512f,avx512vnni")))
 #define INLINE AVX2 static inline __attribute__((always_inline))
 #define UNROLLED _Pragma("clang loop unroll(full)")
 // Computes a value at this place. The compiler would reorder additions, and run out of registers.
@@ -34,12 +35,14 @@ static inline bool has_avx2(void) {
 INLINE __m256i load(const void *at) { return _mm256_loadu_si256(at); }
 INLINE void store(void *at, __m256i v) { _mm256_storeu_si256(at, v); }
 
-// Returns four bytes in all lanes.
-INLINE __m256i broadcast(const void *at) {
+static inline int32_t four_bytes(const void *at) {
   int32_t four;
   memcpy(&four, at, sizeof four);
-  return _mm256_set1_epi32(four);
+  return four;
 }
+
+// Returns four bytes in all lanes.
+INLINE __m256i broadcast(const void *at) { return _mm256_set1_epi32(four_bytes(at)); }
 
 INLINE __m256 neighbours(__m256 v) { return _mm256_permute_ps(v, 0xB1); }
 INLINE __m256 other_pairs(__m256 v) { return _mm256_permute_ps(v, 0x4E); }

@@ -10,6 +10,8 @@ enum {
   // The widest layer of an encoder.
   MAXIMUM_INNER = 8 * 1536,
   LINE_FLOATS = 16,
+  // The rows of a tile with VNNI. With two panels, its sums fill 24 of the 32 vector registers.
+  WIDE_ROWS = 2 * ROWS,
 };
 
 // The weights of 16 columns for 32 channels.
@@ -22,6 +24,8 @@ struct run {
 
 struct panel {
   float scales[COLUMNS];
+  // The offsets of all runs together, for sums in 32 bits.
+  int32_t offsets[COLUMNS];
   struct run runs[];
 };
 
@@ -34,7 +38,7 @@ size_t sfmedir_byte_panel_floats(size_t inner, size_t columns) {
 }
 
 size_t sfmedir_byte_scratch_floats(size_t rows, size_t inner) {
-  return rounded_up(rows, ROWS) * (1 + inner / sizeof(float));
+  return rounded_up(rows, WIDE_ROWS) * (1 + inner / sizeof(float));
 }
 
 #ifdef __x86_64__
@@ -43,6 +47,10 @@ size_t sfmedir_byte_scratch_floats(size_t rows, size_t inner) {
 // Cauchy-Schwarz inequality, their product bounds the lane's sum: 192 * 170 < 2^15. So no picture
 // can make a sum overflow.
 enum { INPUT_LENGTH = 192, WEIGHT_LENGTH = 170 };
+
+sfmedir_units sfmedir_best_units(void) {
+  return __builtin_cpu_supports("avx512vnni") ? sfmedir_units_vnni : sfmedir_units_avx2;
+}
 
 bool sfmedir_has_byte_product(size_t inner, size_t columns) {
   return inner % ROTATED == 0 && inner <= MAXIMUM_INNER && columns % COLUMNS == 0 && has_avx2();
@@ -123,6 +131,7 @@ AVX2 void sfmedir_make_byte_panels(const float *matrix, float *restrict panels, 
       memcpy(run->weights[i % RUN / 4][c], bytes + i, 4);
       run->offsets[c][0] += 128 * (bytes[i] + bytes[i + 1]);
       run->offsets[c][1] += 128 * (bytes[i + 2] + bytes[i + 3]);
+      panel->offsets[c] += 128 * (bytes[i] + bytes[i + 1] + bytes[i + 2] + bytes[i + 3]);
     }
   }
 }
@@ -160,14 +169,74 @@ INLINE void tile(const int8_t *in, size_t inner, const struct run *run, __m256i 
   }
 }
 
+// The rounded inputs of a product, and its outputs.
+struct product {
+  const int8_t *bytes;
+  const float *units, *bias;
+  float *out;
+  size_t rows, inner, columns;
+  bool adds;
+};
+
+// Computes all rows of `count` panels, which is 1 or 2, from this column on.
+VNNI static inline __attribute__((always_inline)) void wide_tiles(
+    const struct product p, const float *panels, size_t column, const size_t count) {
+  const struct panel *own[2] = {(const struct panel *)panels,
+                                (const struct panel *)(panels + panel_floats(p.inner))};
+  for (size_t first = 0; first < p.rows; first += WIDE_ROWS) {
+    __m512i sums[WIDE_ROWS][2];
+    UNROLLED for (size_t k = 0; k < count; k++) {
+      const __m512i start =
+          _mm512_sub_epi32(_mm512_setzero_si512(), _mm512_loadu_si512(own[k]->offsets));
+      UNROLLED for (size_t r = 0; r < WIDE_ROWS; r++) sums[r][k] = start;
+    }
+    const int8_t *in = p.bytes + first * p.inner;
+    for (size_t run = 0; run < p.inner / RUN; run++) {
+#pragma clang loop unroll_count(2)
+      for (size_t step = 0; step < RUN / 4; step++, in += 4) {
+        __m512i weights[2];
+        UNROLLED for (size_t k = 0; k < count; k++)
+          weights[k] = _mm512_loadu_si512(own[k]->runs[run].weights[step]);
+        UNROLLED for (size_t r = 0; r < WIDE_ROWS; r++) {
+          const __m512i row = _mm512_set1_epi32(four_bytes(in + r * p.inner));
+          UNROLLED for (size_t k = 0; k < count; k++)
+            sums[r][k] = _mm512_dpbusd_epi32(sums[r][k], row, weights[k]);
+        }
+      }
+    }
+    UNROLLED for (size_t r = 0; r < WIDE_ROWS; r++) {
+      if (first + r >= p.rows) continue;
+      UNROLLED for (size_t k = 0; k < count; k++) {
+        float *at = p.out + (first + r) * p.columns + column + k * COLUMNS;
+        __m512 start = _mm512_loadu_ps(p.bias + column + k * COLUMNS);
+        if (p.adds) start += _mm512_loadu_ps(at);
+        const __m512 scales = _mm512_loadu_ps(own[k]->scales) * p.units[first + r];
+        _mm512_storeu_ps(at, _mm512_fmadd_ps(_mm512_cvtepi32_ps(sums[r][k]), scales, start));
+      }
+    }
+  }
+}
+
+VNNI static void wide_product(const struct product p, const float *panels) {
+  size_t column = 0;
+  for (; column + 2 * COLUMNS <= p.columns; column += 2 * COLUMNS)
+    wide_tiles(p, panels + column / COLUMNS * panel_floats(p.inner), column, 2);
+  if (column < p.columns)
+    wide_tiles(p, panels + column / COLUMNS * panel_floats(p.inner), column, 1);
+}
+
 AVX2 void sfmedir_byte_product(const float *in, const float *panels, const float *bias,
                                float *restrict out, float *restrict scratch, size_t rows,
-                               size_t inner, size_t columns, bool adds) {
+                               size_t inner, size_t columns, bool adds, sfmedir_units with) {
   float *units = scratch;
-  int8_t *bytes = (int8_t *)(scratch + rounded_up(rows, ROWS));
+  int8_t *bytes = (int8_t *)(scratch + rounded_up(rows, WIDE_ROWS));
   for (size_t r = 0; r < rows; r++)
     units[r] = round_row(in + r * inner, inner, false, bytes + r * inner);
-  memset(bytes + rows * inner, 0, (rounded_up(rows, ROWS) - rows) * inner);
+  memset(bytes + rows * inner, 0, (rounded_up(rows, WIDE_ROWS) - rows) * inner);
+  if (with == sfmedir_units_vnni) {
+    wide_product((struct product){bytes, units, bias, out, rows, inner, columns, adds}, panels);
+    return;
+  }
   const size_t lines = 1 + panel_floats(inner) / LINE_FLOATS / (1 + rows / ROWS);
   for (size_t column = 0; column < columns; column += COLUMNS, panels += panel_floats(inner)) {
     const struct panel *panel = (const struct panel *)panels;
@@ -197,6 +266,8 @@ AVX2 void sfmedir_byte_product(const float *in, const float *panels, const float
 
 #else
 
+sfmedir_units sfmedir_best_units(void) { return sfmedir_units_avx2; }
+
 bool sfmedir_has_byte_product(size_t inner, size_t columns) { return false; }
 
 void sfmedir_make_byte_panels(const float *matrix, float *restrict panels, size_t inner,
@@ -206,7 +277,7 @@ void sfmedir_make_byte_panels(const float *matrix, float *restrict panels, size_
 
 void sfmedir_byte_product(const float *in, const float *panels, const float *bias,
                           float *restrict out, float *restrict scratch, size_t rows, size_t inner,
-                          size_t columns, bool adds) {
+                          size_t columns, bool adds, sfmedir_units with) {
   abort();
 }
 

@@ -23,6 +23,7 @@ bool sfmedir_has_word_attention(size_t tokens, size_t head_width) {
 struct head {
   // `padded` is the tokens in whole tiles, and `stride` the floats of a token in qkv.
   size_t tokens, padded, width, stride;
+  sfmedir_units with;
   // [padded / 16][width / 2][16], and [width / 16][padded / 2][16].
   pair *keys, *values;
   // The value of a word of 1: for all keys, and for each channel of the values.
@@ -95,8 +96,32 @@ INLINE void round_values(struct head *h, const float *values) {
   }
 }
 
+// Does the work of tile(). `count` is even, and two sets of sums hide the multiplier's latency.
+VNNI static void wide_tile(const pair *rows, const pair *panel, size_t count, __m256i out[][2]) {
+  __m512i sums[ROWS][2];
+  UNROLLED for (size_t r = 0; r < ROWS; r++) sums[r][0] = sums[r][1] = _mm512_setzero_si512();
+  for (size_t i = 0; i < count; i += 2) {
+    UNROLLED for (size_t k = 0; k < 2; k++) {
+      const __m512i columns = _mm512_loadu_si512(panel + (i + k) * COLUMNS);
+      UNROLLED for (size_t r = 0; r < ROWS; r++) {
+        const __m512i row = _mm512_set1_epi32(four_bytes(rows + r * count + i + k));
+        sums[r][k] = _mm512_dpwssd_epi32(sums[r][k], columns, row);
+      }
+    }
+  }
+  UNROLLED for (size_t r = 0; r < ROWS; r++)
+    _mm512_storeu_si512(out[r], _mm512_add_epi32(sums[r][0], sums[r][1]));
+}
+
 // Multiplies rows [6][count] by a panel [count][16].
-INLINE void tile(const pair *rows, const pair *panel, size_t count, __m256i sums[ROWS][2]) {
+INLINE void tile(const pair *rows, const pair *panel, size_t count, sfmedir_units with,
+                 __m256i sums[ROWS][2]) {
+  if (with == sfmedir_units_vnni) {
+    __m256i wide[ROWS][2];
+    wide_tile(rows, panel, count, wide);
+    UNROLLED for (size_t i = 0; i < 2 * ROWS; i++) sums[i / 2][i % 2] = wide[i / 2][i % 2];
+    return;
+  }
   UNROLLED for (size_t r = 0; r < ROWS; r++) sums[r][0] = sums[r][1] = _mm256_setzero_si256();
 #pragma clang loop unroll_count(2)
   for (size_t i = 0; i < count; i++, panel += COLUMNS) {
@@ -152,7 +177,7 @@ INLINE void attend(const struct head *h, const float *queries, size_t count, flo
   }
   __m256i sums[ROWS][2];
   for (size_t t = 0; t < h->padded; t += COLUMNS) {
-    tile(h->queries, h->keys + t * h->width / 2, h->width / 2, sums);
+    tile(h->queries, h->keys + t * h->width / 2, h->width / 2, h->with, sums);
     UNROLLED for (size_t r = 0; r < ROWS; r++) {
       _mm256_storeu_ps(h->scores + r * h->padded + t, _mm256_cvtepi32_ps(sums[r][0]));
       _mm256_storeu_ps(h->scores + r * h->padded + t + 8, _mm256_cvtepi32_ps(sums[r][1]));
@@ -161,7 +186,7 @@ INLINE void attend(const struct head *h, const float *queries, size_t count, flo
   for (size_t r = 0, at = 0; r < count; r++, at += h->padded)
     factors[r] = 1 / weigh(h, h->scores + at, factors[r], h->weights + at / 2);
   for (size_t c = 0; c < h->width; c += COLUMNS) {
-    tile(h->weights, h->values + c * h->padded / 2, h->padded / 2, sums);
+    tile(h->weights, h->values + c * h->padded / 2, h->padded / 2, h->with, sums);
     UNROLLED for (size_t r = 0; r < ROWS; r++) {
       if (r >= count) continue;
       UNROLLED for (size_t half = 0; half < 2; half++) {
@@ -174,9 +199,11 @@ INLINE void attend(const struct head *h, const float *queries, size_t count, flo
 }
 
 AVX2 void sfmedir_word_attention(const float *qkv, float *restrict out, float *restrict scratch,
-                                 size_t tokens, size_t heads, size_t head_width) {
+                                 size_t tokens, size_t heads, size_t head_width,
+                                 sfmedir_units with) {
   const size_t width = heads * head_width, padded = rounded_up(tokens, COLUMNS);
   struct head h = {.tokens = tokens, .padded = padded, .width = head_width, .stride = 3 * width};
+  h.with = with;
   h.keys = (pair *)scratch;
   h.values = h.keys + padded * head_width / 2;
   h.value_units = scratch + padded * head_width;
@@ -198,7 +225,7 @@ AVX2 void sfmedir_word_attention(const float *qkv, float *restrict out, float *r
 bool sfmedir_has_word_attention(size_t tokens, size_t head_width) { return false; }
 
 void sfmedir_word_attention(const float *qkv, float *restrict out, float *restrict scratch,
-                            size_t tokens, size_t heads, size_t head_width) {
+                            size_t tokens, size_t heads, size_t head_width, sfmedir_units with) {
   abort();
 }
 

@@ -58,7 +58,8 @@ struct BytePanels: @unchecked Sendable {
     let scratch = FloatBuffer(count: sfmedir_byte_scratch_floats(count, inputs))
     withExtendedLifetime(scratch) {
       sfmedir_byte_product(
-        rows, storage.pointer, bias, out, scratch.pointer, count, inputs, outputs, adds)
+        rows, storage.pointer, bias, out, scratch.pointer, count, inputs, outputs, adds,
+        sfmedir_best_units())
     }
   }
 }

@@ -110,8 +110,12 @@ public struct VisionTransformer: Sendable {
       usesWords ? sfmedir_word_attention_scratch_floats : sfmedir_attention_scratch_floats
     var scratch = [Float](repeating: 0, count: scratchFloats(count, headWidth))
     return [Float](count: qkv.count / 3) {
-      (usesWords ? sfmedir_word_attention : sfmedir_self_attention)(
-        qkv, $0, &scratch, count, configuration.heads, headWidth)
+      let heads = configuration.heads
+      if usesWords {
+        sfmedir_word_attention(qkv, $0, &scratch, count, heads, headWidth, sfmedir_best_units())
+      } else {
+        sfmedir_self_attention(qkv, $0, &scratch, count, heads, headWidth)
+      }
     }
   }
 

@@ -16,17 +16,30 @@ struct IntegerLayerTests {
     return (0..<count).map { _ in deviation * Float(random.normal()) }
   }
 
+  /// Runs a kernel with AVX2 and with the best instructions, and expects the same result.
+  private func withAllUnits(count: Int, _ kernel: (inout [Float], sfmedir_units) -> Void) -> [Float]
+  {
+    let results = [sfmedir_units_avx2, sfmedir_best_units()].map { units in
+      var out = [Float](repeating: .nan, count: count)
+      kernel(&out, units)
+      return out
+    }
+    #expect(results[0] == results[1])
+    return results[0]
+  }
+
   /// Returns the largest error of the products of all rows with all columns, each divided by the
   /// lengths of its row and its column.
   private func largestError(rows: [[Float]], columns: [[Float]]) -> Float {
     let inner = rows[0].count
     var panels = [Float](repeating: .nan, count: sfmedir_byte_panel_floats(inner, columns.count))
     var scratch = [Float](repeating: .nan, count: sfmedir_byte_scratch_floats(rows.count, inner))
-    var out = [Float](repeating: .nan, count: rows.count * columns.count)
     sfmedir_make_byte_panels(columns.flatMap { $0 }, &panels, inner, columns.count)
-    sfmedir_byte_product(
-      rows.flatMap { $0 }, panels, columns.map { _ in Float(0) }, &out, &scratch,
-      rows.count, inner, columns.count, false)
+    let out = withAllUnits(count: rows.count * columns.count) { out, units in
+      sfmedir_byte_product(
+        rows.flatMap { $0 }, panels, columns.map { _ in Float(0) }, &out, &scratch,
+        rows.count, inner, columns.count, false, units)
+    }
     return out.indices.reduce(0) { largest, at in
       let row = rows[at / columns.count]
       let column = columns[at % columns.count]
@@ -73,8 +86,9 @@ struct IntegerLayerTests {
       var exact = [Float](repeating: 0, count: tokens * 64)
       sfmedir_self_attention(qkv, &exact, &scratch, tokens, 2, 32)
       scratch = .init(repeating: .nan, count: sfmedir_word_attention_scratch_floats(tokens, 32))
-      var found = [Float](repeating: .nan, count: exact.count)
-      sfmedir_word_attention(qkv, &found, &scratch, tokens, 2, 32)
+      let found = withAllUnits(count: exact.count) {
+        sfmedir_word_attention(qkv, &$0, &scratch, tokens, 2, 32, $1)
+      }
       #expect(zip(found, exact).map(-).length <= 0.005 * exact.length)
     }
   }

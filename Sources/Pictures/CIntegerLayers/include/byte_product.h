@@ -7,6 +7,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "integer_units.h"
+
 // Whether this processor has the product for a matrix of this size. If not, the other functions
 // must not be called.
 bool sfmedir_has_byte_product(size_t inner, size_t columns);
@@ -27,4 +29,4 @@ size_t sfmedir_byte_scratch_floats(size_t rows, size_t inner);
 // The error's standard deviation is about 0.013 |in[r]| |matrix[c]| / sqrt(inner).
 void sfmedir_byte_product(const float *in, const float *panels, const float *bias,
                           float *restrict out, float *restrict scratch, size_t rows, size_t inner,
-                          size_t columns, bool adds);
+                          size_t columns, bool adds, sfmedir_units with);
