@@ -85,7 +85,7 @@ pacs: python ## test the gateway with real DICOM peers; DATA=folder with dicom, 
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/pacs
 
-mirror: python ## migrate Orthanc and dcmqrscp, with kills; ARGUMENTS=--studies=5000 STEPS=short
+mirror: python ## migrate Orthanc and dcmqrscp, with kills; ARGUMENTS=--studies=5000 SERIES= STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
 	@$(FAULTY_PROGRAMS)
 	@$(PYTEST) cluster/lab/mirror

@@ -29,7 +29,7 @@ def existing(text):
 def pytest_addoption(parser):
     add = parser.getgroup("SFMedIR").addoption
     add("--data", type=existing, help="a folder with real files; docs/lab.md says which")
-    add("--series", type=existing, help="dicom, page, viewing: a CT of over 60 slices")
+    add("--series", type=existing, help="dicom, mirror, page, viewing: a CT of over 60 slices")
     add("--out", type=absolute, default=ROOT / ".build-lab/out", help="for screenshots and results")
     add("--vendors", type=existing, help="archive, dicom, page: whole exports of scanners")
     add("--blood", type=existing, help="page: a data set with manifest.csv")

@@ -1,4 +1,4 @@
-"""Real archives with many tiny studies, and a gateway that mirrors them."""
+"""Real archives with many studies, and a gateway that mirrors them."""
 
 import collections
 import contextlib
@@ -6,6 +6,7 @@ import dataclasses
 import datetime
 import hashlib
 import io
+import itertools
 import json
 import os
 import random
@@ -19,6 +20,7 @@ import httpx
 import pydicom
 from pydicom import uid
 
+from cluster.lab.bench.series import slices
 from cluster.lab.harness import HOST, ROOT, Lab, free_port, kill, listens, run, wait_for
 from cluster.lab.pacs.gateway import Gateway
 
@@ -101,6 +103,20 @@ def studies(count: int, seed: int) -> Iterator[File]:
         }
         for at in range(number % 3 + 1):
             yield as_file(scan(study, at % 2 + 1, at // 2 + 1, **values))
+
+
+def real_studies(series: Path, count: int, size: int) -> Iterator[File]:
+    """One study a day, each of another patient, with `size` real slices under new UIDs."""
+    sources = itertools.cycle(slices.real(series))
+    for number in range(count):
+        study = f"2.25.{10**20 + number}"
+        day = datetime.date(2025, 12, 31) - datetime.timedelta(number)
+        for at, path in enumerate(itertools.islice(sources, size)):
+            data = pydicom.dcmread(path)
+            data.StudyInstanceUID, data.SeriesInstanceUID = study, f"{study}.1"
+            data.SOPInstanceUID = data.file_meta.MediaStorageSOPInstanceUID = f"{study}.1.{at}"
+            data.PatientID, data.StudyDate = f"K{number:08}", f"{day:%Y%m%d}"
+            yield as_file(data)
 
 
 def processor_seconds(pid: int) -> float:

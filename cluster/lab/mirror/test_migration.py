@@ -8,7 +8,7 @@ import time
 import pytest
 
 from cluster.lab.harness import PROGRAMS, Lab, kill, run, timed, wait_for
-from cluster.lab.mirror.archives import Dcmqrscp, Orthanc, Site, studies
+from cluster.lab.mirror.archives import Dcmqrscp, Orthanc, Site, real_studies, studies
 
 pytestmark = pytest.mark.timeout(3 * 3600)
 
@@ -147,21 +147,37 @@ def fetch_with_orthanc(lab, source):
     return seconds
 
 
+def check_figures(*figures):
+    """Prints each (text, ratio, goal), and fails if a ratio is above its goal."""
+    for text, ratio, goal in figures:
+        print(f"{text}: {ratio:.3f}; the goal is at most {goal}")
+    assert [text for text, ratio, goal in figures if ratio > goal] == []
+
+
+def beside_orthanc(lab, source):
+    """Returns the seconds of the first copy, and the figures of its cost and its speed."""
+    seconds, first, second = rounds(lab, lambda *_: source)
+    rival = fetch_with_orthanc(lab, source)
+    return seconds, [
+        (f"unchanged round {second:.2f} s, first round {first:.2f} s", second / first, 1 / 20),
+        (f"the mirror {seconds:.1f} s, Orthanc {rival:.1f} s", seconds / rival, 1),
+    ]
+
+
 def test_the_cost_of_a_round_and_the_speed_of_the_first_copy(lab, orthanc, options):
     tenth = list(studies(options.studies // 10, seed=3))
     small = Orthanc.kept(lab, tenth)
     short, _, _ = rounds(lab, lambda *_: small)
     fetch_with_orthanc(lab, small)
-    seconds, first, second = rounds(lab, lambda *_: orthanc)
-    rival = fetch_with_orthanc(lab, orthanc)
-    figures = [
-        (f"unchanged round {second:.2f} s, first round {first:.2f} s", second / first, 1 / 20),
-        (f"all studies {seconds:.1f} s, a tenth {short:.1f} s", seconds / short, 12),
-        (f"the mirror {seconds:.1f} s, Orthanc {rival:.1f} s", seconds / rival, 1),
-    ]
-    for text, ratio, goal in figures:
-        print(f"{text}: {ratio:.3f}; the goal is at most {goal}")
-    assert [text for text, ratio, goal in figures if ratio > goal] == []
+    seconds, figures = beside_orthanc(lab, orthanc)
+    growth = (f"all studies {seconds:.1f} s, a tenth {short:.1f} s", seconds / short, 12)
+    check_figures(*figures, growth)
+
+
+def test_the_same_with_real_slices(lab, options):
+    series = options.series or pytest.skip("needs a real CT: set SERIES")
+    source = Orthanc.limited(lab, list(real_studies(series, count=120, size=20)))
+    check_figures(*beside_orthanc(lab, source)[1])
 
 
 def test_the_cost_of_a_round_without_counts(lab, options):
