@@ -7,6 +7,7 @@
 
 from sfmedir._archive import Archive, IncompleteUpload, connect
 from sfmedir._findings import Findings
+from sfmedir._handover import Handover
 from sfmedir._http import Error
 from sfmedir._patients import Patients
 from sfmedir._review import Review
@@ -14,5 +15,5 @@ from sfmedir._tables import Cases
 from sfmedir._volume import Volume
 
 __all__ = [
-    "Archive", "Cases", "Error", "Findings", "IncompleteUpload", "Patients", "Review", "Volume",
-    "connect"]
+    "Archive", "Cases", "Error", "Findings", "Handover", "IncompleteUpload", "Patients", "Review",
+    "Volume", "connect"]

@@ -20,6 +20,7 @@ from sfmedir import _duplicates, _originals, _volume
 from sfmedir._answers import Answers
 from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
 from sfmedir._findings import Findings
+from sfmedir._handover import Handover
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
@@ -76,6 +77,7 @@ class Archive:
         self.patients = Patients(connection)
         self.review = Review(connection)
         self.findings = Findings(connection)
+        self.handover = Handover(connection, self._ids)
         self.person: dict[str, Any] = connection.retrying(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
         connection.add_stand_ins(self.person.get("stand_ins", []))
