@@ -74,6 +74,7 @@ nav:
       - docs/use/dicomweb.md
       - docs/use/patients.md
       - docs/use/review.md
+      - docs/use/handover.md
       - docs/use/undo-and-leave.md
   - Operate:
       - docs/operate/practice.md
