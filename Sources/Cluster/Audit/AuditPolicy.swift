@@ -79,6 +79,7 @@ enum AuditPolicy {
     ImageUserMethods.getLists.name: ("read lists", .query),
     ImageUserMethods.changeList.name: ("changed a list", .updated),
     ImageUserMethods.findings.name: ("changed a finding", .updated),
+    ImageUserMethods.datasets.name: ("used data sets", .query),
     ImageUserMethods.similar.name: ("searched", .query),
     ImageUserMethods.getFile.name: ("opened", .sent),
     MasterCloudMethods.fetchFiles.name: ("opened", .sent),

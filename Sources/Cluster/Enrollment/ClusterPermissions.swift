@@ -67,6 +67,7 @@ extension PermissionTable {
       ImageUserMethods.getLists.name: [.reader, .researcher, .uploader, .web],
       ImageUserMethods.changeList.name: [.reader, .researcher, .uploader, .web],
       ImageUserMethods.findings.name: [.reader, .web],
+      ImageUserMethods.datasets.name: [.reader, .researcher, .officer, .web],
       ImageUserMethods.syncSettings.name: [.web],
       ImageUserMethods.similar.name: [.gateway],
       ImageUserMethods.getFile.name: [.reader, .researcher, .web],

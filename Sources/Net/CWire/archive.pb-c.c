@@ -576,7 +576,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reports_examined__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reports_examined__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[14] =
 {
   {
     "parent",
@@ -734,6 +734,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__row_facts__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "kept_files",
+    115,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowFacts, kept_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__row_facts__field_indices_by_name[] = {
   3,   /* field[3] = collection */
@@ -742,6 +754,7 @@ static const unsigned sfmedir__v1__row_facts__field_indices_by_name[] = {
   8,   /* field[8] = effect */
   10,   /* field[10] = has_no_history */
   9,   /* field[9] = is_required */
+  13,   /* field[13] = kept_files */
   11,   /* field[11] = learner */
   0,   /* field[0] = parent */
   12,   /* field[12] = references */
@@ -750,11 +763,12 @@ static const unsigned sfmedir__v1__row_facts__field_indices_by_name[] = {
   6,   /* field[6] = type */
   2,   /* field[2] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__row_facts__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__row_facts__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 14, 11 },
-  { 0, 13 }
+  { 115, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor =
 {
@@ -764,10 +778,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor =
   "Sfmedir__V1__RowFacts",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RowFacts),
-  13,
+  14,
   sfmedir__v1__row_facts__field_descriptors,
   sfmedir__v1__row_facts__field_indices_by_name,
-  2,  sfmedir__v1__row_facts__number_ranges,
+  3,  sfmedir__v1__row_facts__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__row_facts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

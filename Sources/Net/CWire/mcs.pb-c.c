@@ -1117,7 +1117,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__unmarked_subjects__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__unmarked_subjects__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[15] =
 {
   {
     "kind",
@@ -1287,11 +1287,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "datasets",
+    115,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ReadRowsRequest, selection_case),
+    offsetof(Sfmedir__V1__ReadRowsRequest, datasets),
+    &sfmedir__v1__dataset_row_selection__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__read_rows_request__field_indices_by_name[] = {
   6,   /* field[6] = after_kind */
   3,   /* field[3] = command_digits */
   9,   /* field[9] = command_since_milliseconds */
+  14,   /* field[14] = datasets */
   12,   /* field[12] = erased */
   8,   /* field[8] = first_rows */
   2,   /* field[2] = history_of */
@@ -1304,12 +1317,13 @@ static const unsigned sfmedir__v1__read_rows_request__field_indices_by_name[] = 
   11,   /* field[11] = unmarked */
   13,   /* field[13] = with_versions */
 };
-static const ProtobufCIntRange sfmedir__v1__read_rows_request__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__read_rows_request__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 15, 12 },
   { 20, 13 },
-  { 0, 14 }
+  { 115, 14 },
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
 {
@@ -1319,10 +1333,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
   "Sfmedir__V1__ReadRowsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReadRowsRequest),
-  14,
+  15,
   sfmedir__v1__read_rows_request__field_descriptors,
   sfmedir__v1__read_rows_request__field_indices_by_name,
-  3,  sfmedir__v1__read_rows_request__number_ranges,
+  4,  sfmedir__v1__read_rows_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__read_rows_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1673,7 +1687,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__search_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fetch_files_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fetch_files_request__field_descriptors[6] =
 {
   {
     "file_ids",
@@ -1735,18 +1749,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_files_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "frozen",
+    115,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FetchFilesRequest, frozen),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__fetch_files_request__field_indices_by_name[] = {
   0,   /* field[0] = file_ids */
+  5,   /* field[5] = frozen */
   1,   /* field[1] = maximum_age_milliseconds */
   4,   /* field[4] = object_id */
   3,   /* field[3] = range */
   2,   /* field[2] = without_content */
 };
-static const ProtobufCIntRange sfmedir__v1__fetch_files_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__fetch_files_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 115, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_request__descriptor =
 {
@@ -1756,10 +1784,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_request__descriptor =
   "Sfmedir__V1__FetchFilesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FetchFilesRequest),
-  5,
+  6,
   sfmedir__v1__fetch_files_request__field_descriptors,
   sfmedir__v1__fetch_files_request__field_indices_by_name,
-  1,  sfmedir__v1__fetch_files_request__number_ranges,
+  2,  sfmedir__v1__fetch_files_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__fetch_files_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

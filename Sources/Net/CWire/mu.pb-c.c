@@ -217,6 +217,12 @@ void   sfmedir__v1__change_list_request__init
   static const Sfmedir__V1__ChangeListRequest init_value = SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__datasets_request__init
+                     (Sfmedir__V1__DatasetsRequest         *message)
+{
+  static const Sfmedir__V1__DatasetsRequest init_value = SFMEDIR__V1__DATASETS_REQUEST__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__site_setting__init
                      (Sfmedir__V1__SiteSetting         *message)
 {
@@ -2814,7 +2820,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[8] =
 {
   {
     "file_id",
@@ -2900,9 +2906,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "frozen",
+    115,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFileRequest, frozen),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
+  7,   /* field[7] = frozen */
   2,   /* field[2] = further_ids */
   1,   /* field[1] = maximum_age_milliseconds */
   5,   /* field[5] = pseudonymised */
@@ -2910,10 +2929,11 @@ static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
   4,   /* field[4] = recent */
   3,   /* field[3] = uncompressed */
 };
-static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 115, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
 {
@@ -2923,10 +2943,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
   "Sfmedir__V1__GetFileRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFileRequest),
-  7,
+  8,
   sfmedir__v1__get_file_request__field_descriptors,
   sfmedir__v1__get_file_request__field_indices_by_name,
-  1,  sfmedir__v1__get_file_request__number_ranges,
+  2,  sfmedir__v1__get_file_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_file_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3971,6 +3991,96 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_list_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__datasets_request__field_descriptors[5] =
+{
+  {
+    "list",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
+    offsetof(Sfmedir__V1__DatasetsRequest, list),
+    &sfmedir__v1__dataset_listing__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "read",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
+    offsetof(Sfmedir__V1__DatasetsRequest, read),
+    &sfmedir__v1__dataset_reading__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "freeze",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
+    offsetof(Sfmedir__V1__DatasetsRequest, freeze),
+    &sfmedir__v1__dataset_plan__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "discard",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
+    offsetof(Sfmedir__V1__DatasetsRequest, discard),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "filter",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DatasetsRequest, filter),
+    &sfmedir__v1__series_filter__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__datasets_request__field_indices_by_name[] = {
+  3,   /* field[3] = discard */
+  4,   /* field[4] = filter */
+  2,   /* field[2] = freeze */
+  0,   /* field[0] = list */
+  1,   /* field[1] = read */
+};
+static const ProtobufCIntRange sfmedir__v1__datasets_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__datasets_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DatasetsRequest",
+  "DatasetsRequest",
+  "Sfmedir__V1__DatasetsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DatasetsRequest),
+  5,
+  sfmedir__v1__datasets_request__field_descriptors,
+  sfmedir__v1__datasets_request__field_indices_by_name,
+  1,  sfmedir__v1__datasets_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__datasets_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__site_setting__field_descriptors[2] =
 {
   {
@@ -4234,7 +4344,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[16] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[17] =
 {
   { "GetGrowth", &sfmedir__v1__empty__descriptor, &sfmedir__v1__growth_reply__descriptor },
   { "SyncSettings", &sfmedir__v1__site_settings__descriptor, &sfmedir__v1__site_settings__descriptor },
@@ -4243,6 +4353,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "GetLists", &sfmedir__v1__get_lists_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "ChangeList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "Findings", &sfmedir__v1__findings_request__descriptor, &sfmedir__v1__findings_reply__descriptor },
+  { "Datasets", &sfmedir__v1__datasets_request__descriptor, &sfmedir__v1__datasets_reply__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetFile", &sfmedir__v1__get_file_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
@@ -4255,21 +4366,22 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
   5,        /* ChangeList */
-  13,        /* CompleteID */
+  14,        /* CompleteID */
+  7,        /* Datasets */
   6,        /* Findings */
-  9,        /* GetFile */
+  10,        /* GetFile */
   3,        /* GetFrame */
   0,        /* GetGrowth */
-  10,        /* GetHeaders */
+  11,        /* GetHeaders */
   4,        /* GetLists */
-  11,        /* GetPixels */
+  12,        /* GetPixels */
   2,        /* KeepQuery */
-  12,        /* ListSeries */
-  8,        /* QueryImages */
-  7,        /* Similar */
-  14,        /* SiteHealth */
+  13,        /* ListSeries */
+  9,        /* QueryImages */
+  8,        /* Similar */
+  15,        /* SiteHealth */
   1,        /* SyncSettings */
-  15         /* UserStatus */
+  16         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -4278,7 +4390,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  16,
+  17,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };

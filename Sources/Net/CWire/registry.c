@@ -14,6 +14,7 @@
 #include "scs.pb-c.h"
 #include "operations.pb-c.h"
 #include "retention.pb-c.h"
+#include "datasets.pb-c.h"
 #include "mcs.pb-c.h"
 #include "patients.pb-c.h"
 #include "review.pb-c.h"
@@ -191,6 +192,18 @@ static const sfm_registered_message messages[] = {
   {"retention", &sfmedir__v1__retention_count__descriptor},
   {"retention", &sfmedir__v1__month_growth__descriptor},
   {"retention", &sfmedir__v1__growth_reply__descriptor},
+  {"datasets", &sfmedir__v1__dataset_omission__descriptor},
+  {"datasets", &sfmedir__v1__dataset__descriptor},
+  {"datasets", &sfmedir__v1__dataset_file_labels__descriptor},
+  {"datasets", &sfmedir__v1__dataset_case__descriptor},
+  {"datasets", &sfmedir__v1__dataset_count__descriptor},
+  {"datasets", &sfmedir__v1__dataset_shortcut__descriptor},
+  {"datasets", &sfmedir__v1__dataset_card__descriptor},
+  {"datasets", &sfmedir__v1__dataset_plan__descriptor},
+  {"datasets", &sfmedir__v1__dataset_reading__descriptor},
+  {"datasets", &sfmedir__v1__dataset_listing__descriptor},
+  {"datasets", &sfmedir__v1__datasets_reply__descriptor},
+  {"datasets", &sfmedir__v1__dataset_row_selection__descriptor},
   {"mcs", &sfmedir__v1__put_object_header__descriptor},
   {"mcs", &sfmedir__v1__grouped_object__descriptor},
   {"mcs", &sfmedir__v1__grouped_reply__descriptor},
@@ -358,6 +371,7 @@ static const sfm_registered_message messages[] = {
   {"mu", &sfmedir__v1__case_list__descriptor},
   {"mu", &sfmedir__v1__get_lists_request__descriptor},
   {"mu", &sfmedir__v1__change_list_request__descriptor},
+  {"mu", &sfmedir__v1__datasets_request__descriptor},
   {"mu", &sfmedir__v1__site_setting__descriptor},
   {"mu", &sfmedir__v1__site_settings__descriptor},
   {"mu", &sfmedir__v1__site_health_reply__descriptor},
@@ -470,6 +484,7 @@ static const struct { const char *message, *name; size_t case_offset; } oneofs[]
   {"Sfmedir__V1__QueryImagesHeader", "stored", offsetof(Sfmedir__V1__QueryImagesHeader, stored_case)},
   {"Sfmedir__V1__QueryReply", "content", offsetof(Sfmedir__V1__QueryReply, content_case)},
   {"Sfmedir__V1__GetFrameRequest", "picture", offsetof(Sfmedir__V1__GetFrameRequest, picture_case)},
+  {"Sfmedir__V1__DatasetsRequest", "action", offsetof(Sfmedir__V1__DatasetsRequest, action_case)},
   {"Sfmedir__V1__AdmitRequest", "subject", offsetof(Sfmedir__V1__AdmitRequest, subject_case)},
   {"Sfmedir__V1__EndLoginsRequest", "target", offsetof(Sfmedir__V1__EndLoginsRequest, target_case)},
   {"Sfmedir__V1__LogCommand", "command", offsetof(Sfmedir__V1__LogCommand, command_case)},
@@ -578,6 +593,7 @@ static const sfm_registered_method methods[] = {
   {"mu", &sfmedir__v1__image_user__descriptor, "GetLists", 0, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "ChangeList", 0, 0, 2},
   {"mu", &sfmedir__v1__image_user__descriptor, "Findings", 0, 0, 2},
+  {"mu", &sfmedir__v1__image_user__descriptor, "Datasets", 1, 1, 2},
   {"mu", &sfmedir__v1__image_user__descriptor, "Similar", 1, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "QueryImages", 1, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "GetFile", 0, 1, 1},

@@ -49,6 +49,7 @@ import Testing
     web reader uploader admin operator: GetGrowth
     web: SyncSettings
     web reader: Findings
+    web reader researcher officer: Datasets
     web reader researcher uploader: ImageUser/CompleteID ListSeries GetLists ChangeList
     reader researcher uploader: MakeLink
     officer: Admit EndLogins

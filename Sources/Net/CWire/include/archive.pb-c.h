@@ -384,10 +384,15 @@ struct  Sfmedir__V1__RowFacts
    * The receipt of an erasure names it.
    */
   char *learner;
+  /*
+   * In the typed row of a case in a data set: the ids of its files, without separators. They do not
+   * expire, and the row is dropped when officers erase one of them.
+   */
+  ProtobufCBinaryData kept_files;
 };
 #define SFMEDIR__V1__ROW_FACTS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__row_facts__descriptor) \
-    , {0,NULL}, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0,NULL, SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED, 0, 0, 0,NULL, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0,NULL, SFMEDIR__V1__ROW_EFFECT__ROW_EFFECT_UNSPECIFIED, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 /*

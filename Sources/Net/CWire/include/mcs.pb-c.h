@@ -12,6 +12,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "archive.pb-c.h"
 #include "audit.pb-c.h"
 #include "common.pb-c.h"
+#include "datasets.pb-c.h"
 #include "operations.pb-c.h"
 #include "retention.pb-c.h"
 #include "trust.pb-c.h"
@@ -390,7 +391,8 @@ typedef enum {
   SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_COMMAND_DIGITS = 4,
   SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_SINCE_MILLISECONDS = 5,
   SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_TYPE = 11,
-  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_UNMARKED = 12
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_UNMARKED = 12,
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_DATASETS = 115
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__CASE)
 } Sfmedir__V1__ReadRowsRequest__SelectionCase;
 
@@ -434,6 +436,7 @@ struct  Sfmedir__V1__ReadRowsRequest
   Sfmedir__V1__ReadRowsRequest__SelectionCase selection_case;
   union {
     ProtobufCBinaryData history_of;
+    Sfmedir__V1__DatasetRowSelection *datasets;
     Sfmedir__V1__Empty *outdated;
     Sfmedir__V1__UnmarkedSubjects *unmarked;
     char *command_digits;
@@ -606,10 +609,15 @@ struct  Sfmedir__V1__FetchFilesRequest
    * any object.
    */
   ProtobufCBinaryData object_id;
+  /*
+   * Whether removed files are wanted too, if a data set of the caller's site keeps them. With
+   * `object_id` they always are.
+   */
+  protobuf_c_boolean frozen;
 };
 #define SFMEDIR__V1__FETCH_FILES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_files_request__descriptor) \
-    , 0,NULL, 0, 0, NULL, {0,NULL} }
+    , 0,NULL, 0, 0, NULL, {0,NULL}, 0 }
 
 
 /*

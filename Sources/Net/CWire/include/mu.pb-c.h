@@ -11,6 +11,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "datasets.pb-c.h"
 #include "findings.pb-c.h"
 #include "mo.pb-c.h"
 #include "operations.pb-c.h"
@@ -52,6 +53,7 @@ typedef struct Sfmedir__V1__CaseListEntry Sfmedir__V1__CaseListEntry;
 typedef struct Sfmedir__V1__CaseList Sfmedir__V1__CaseList;
 typedef struct Sfmedir__V1__GetListsRequest Sfmedir__V1__GetListsRequest;
 typedef struct Sfmedir__V1__ChangeListRequest Sfmedir__V1__ChangeListRequest;
+typedef struct Sfmedir__V1__DatasetsRequest Sfmedir__V1__DatasetsRequest;
 typedef struct Sfmedir__V1__SiteSetting Sfmedir__V1__SiteSetting;
 typedef struct Sfmedir__V1__SiteSettings Sfmedir__V1__SiteSettings;
 typedef struct Sfmedir__V1__SiteHealthReply Sfmedir__V1__SiteHealthReply;
@@ -1008,10 +1010,14 @@ struct  Sfmedir__V1__GetFileRequest
    */
   protobuf_c_boolean pseudonymised;
   Sfmedir__V1__Purpose purpose;
+  /*
+   * Whether to return removed and replaced files too, if a data set keeps them.
+   */
+  protobuf_c_boolean frozen;
 };
 #define SFMEDIR__V1__GET_FILE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_request__descriptor) \
-    , {0,NULL}, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED }
+    , {0,NULL}, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0 }
 
 
 /*
@@ -1344,6 +1350,38 @@ struct  Sfmedir__V1__ChangeListRequest
     , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
+typedef enum {
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION__NOT_SET = 0,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_LIST = 1,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_READ = 2,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_FREEZE = 3,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_DISCARD = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__DATASETS_REQUEST__ACTION__CASE)
+} Sfmedir__V1__DatasetsRequest__ActionCase;
+
+/*
+ * A request about data sets.
+ */
+struct  Sfmedir__V1__DatasetsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The series to freeze.
+   */
+  Sfmedir__V1__SeriesFilter *filter;
+  Sfmedir__V1__DatasetsRequest__ActionCase action_case;
+  union {
+    Sfmedir__V1__DatasetListing *list;
+    Sfmedir__V1__DatasetPlan *freeze;
+    Sfmedir__V1__DatasetReading *read;
+    char *discard;
+  };
+};
+#define SFMEDIR__V1__DATASETS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__datasets_request__descriptor) \
+    , NULL, SFMEDIR__V1__DATASETS_REQUEST__ACTION__NOT_SET, {0} }
+
+
 /*
  * A value that the site's web servers share, such as a token's hash or the login provider.
  */
@@ -1507,6 +1545,9 @@ void   sfmedir__v1__get_lists_request__init
 /* Sfmedir__V1__ChangeListRequest methods */
 void   sfmedir__v1__change_list_request__init
                      (Sfmedir__V1__ChangeListRequest         *message);
+/* Sfmedir__V1__DatasetsRequest methods */
+void   sfmedir__v1__datasets_request__init
+                     (Sfmedir__V1__DatasetsRequest         *message);
 /* Sfmedir__V1__SiteSetting methods */
 void   sfmedir__v1__site_setting__init
                      (Sfmedir__V1__SiteSetting         *message);
@@ -1556,6 +1597,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__datasets_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_setting__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_settings__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_health_reply__descriptor;

@@ -200,13 +200,15 @@ public struct RowFacts: WireMessage, Equatable {
   public var hasNoHistory: Bool = false
   public var learner: String = ""
   public var references: [[UInt8]] = []
+  public var keptFiles: [UInt8] = []
 
   public init() {}
   public init(
     parent: [UInt8] = [], consents: [[UInt8]] = [], withheld: Bool = false, collection: String = "",
     removed: [UInt32] = [], deleted: Bool = false, type: UInt32 = 0, tokens: [[UInt8]] = [],
     effect: RowEffect = RowEffect(rawValue: 0), isRequired: Bool = false,
-    hasNoHistory: Bool = false, learner: String = "", references: [[UInt8]] = []
+    hasNoHistory: Bool = false, learner: String = "", references: [[UInt8]] = [],
+    keptFiles: [UInt8] = []
   ) {
     self.parent = parent
     self.consents = consents
@@ -221,6 +223,7 @@ public struct RowFacts: WireMessage, Equatable {
     self.hasNoHistory = hasNoHistory
     self.learner = learner
     self.references = references
+    self.keptFiles = keptFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RowFacts>) { sfmedir__v1__row_facts__init(c) }
@@ -238,6 +241,7 @@ public struct RowFacts: WireMessage, Equatable {
     try a.copy(&hasNoHistory, &c.has_no_history)
     try a.copy(&learner, &c.learner)
     try a.copy(&references, &c.references, &c.n_references)
+    try a.copy(&keptFiles, &c.kept_files)
   }
 }
 

@@ -300,6 +300,7 @@ public struct ReadRowsRequest: WireMessage, Equatable {
     case sinceMilliseconds(UInt64)
     case type(UInt32)
     case unmarked(UnmarkedSubjects)
+    case datasets(DatasetRowSelection)
   }
 
   public var selection: Selection?
@@ -352,6 +353,9 @@ public struct ReadRowsRequest: WireMessage, Equatable {
       case .unmarked(let v):
         c.selection_case.rawValue = 12
         c.unmarked = v.wire(in: a)
+      case .datasets(let v):
+        c.selection_case.rawValue = 115
+        c.datasets = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -363,6 +367,7 @@ public struct ReadRowsRequest: WireMessage, Equatable {
       case 5: selection = .sinceMilliseconds(.init(wire: c.since_milliseconds, in: a))
       case 11: selection = .type(.init(wire: c.type, in: a))
       case 12: selection = .unmarked(try .init(wire: c.unmarked, in: a))
+      case 115: selection = .datasets(try .init(wire: c.datasets, in: a))
       default: break
       }
     }
@@ -500,17 +505,19 @@ public struct FetchFilesRequest: WireMessage, Equatable {
   public var withoutContent: Bool = false
   public var range: ByteRange?
   public var objectID: [UInt8] = []
+  public var frozen: Bool = false
 
   public init() {}
   public init(
     fileIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0, withoutContent: Bool = false,
-    range: ByteRange? = nil, objectID: [UInt8] = []
+    range: ByteRange? = nil, objectID: [UInt8] = [], frozen: Bool = false
   ) {
     self.fileIDs = fileIDs
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.withoutContent = withoutContent
     self.range = range
     self.objectID = objectID
+    self.frozen = frozen
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchFilesRequest>) { sfmedir__v1__fetch_files_request__init(c) }
@@ -520,6 +527,7 @@ public struct FetchFilesRequest: WireMessage, Equatable {
     try a.copy(&withoutContent, &c.without_content)
     try a.copy(&range, &c.range)
     try a.copy(&objectID, &c.object_id)
+    try a.copy(&frozen, &c.frozen)
   }
 }
 

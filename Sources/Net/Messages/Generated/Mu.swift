@@ -881,12 +881,13 @@ public struct GetFileRequest: WireMessage, Equatable {
   public var recent: Bool = false
   public var pseudonymised: Bool = false
   public var purpose: Purpose = Purpose(rawValue: 0)
+  public var frozen: Bool = false
 
   public init() {}
   public init(
     fileID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
     uncompressed: Bool = false, recent: Bool = false, pseudonymised: Bool = false,
-    purpose: Purpose = Purpose(rawValue: 0)
+    purpose: Purpose = Purpose(rawValue: 0), frozen: Bool = false
   ) {
     self.fileID = fileID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
@@ -895,6 +896,7 @@ public struct GetFileRequest: WireMessage, Equatable {
     self.recent = recent
     self.pseudonymised = pseudonymised
     self.purpose = purpose
+    self.frozen = frozen
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileRequest>) { sfmedir__v1__get_file_request__init(c) }
@@ -906,6 +908,7 @@ public struct GetFileRequest: WireMessage, Equatable {
     try a.copy(&recent, &c.recent)
     try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&purpose, &c.purpose)
+    try a.copy(&frozen, &c.frozen)
   }
 }
 
@@ -1268,6 +1271,56 @@ public struct ChangeListRequest: WireMessage, Equatable {
   }
 }
 
+public struct DatasetsRequest: WireMessage, Equatable {
+  public enum Action: Equatable, Sendable {
+    case list(DatasetListing)
+    case read(DatasetReading)
+    case freeze(DatasetPlan)
+    case discard(String)
+  }
+
+  public var action: Action?
+  public var filter: SeriesFilter?
+
+  public init() {}
+  public init(
+    action: Action? = nil, filter: SeriesFilter? = nil
+  ) {
+    self.action = action
+    self.filter = filter
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DatasetsRequest>) { sfmedir__v1__datasets_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DatasetsRequest, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch action {
+      case .list(let v):
+        c.action_case.rawValue = 1
+        c.list = v.wire(in: a)
+      case .read(let v):
+        c.action_case.rawValue = 2
+        c.read = v.wire(in: a)
+      case .freeze(let v):
+        c.action_case.rawValue = 3
+        c.freeze = v.wire(in: a)
+      case .discard(let v):
+        c.action_case.rawValue = 4
+        c.discard = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.action_case.rawValue {
+      case 1: action = .list(try .init(wire: c.list, in: a))
+      case 2: action = .read(try .init(wire: c.read, in: a))
+      case 3: action = .freeze(try .init(wire: c.freeze, in: a))
+      case 4: action = .discard(try .init(wire: c.discard, in: a))
+      default: break
+      }
+    }
+    try a.copy(&filter, &c.filter)
+  }
+}
+
 public struct SiteSetting: WireMessage, Equatable {
   public var id: [UInt8] = []
   public var value: [UInt8] = []
@@ -1341,6 +1394,8 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/ChangeList", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let findings = Method<FindingsRequest, FindingsReply>(
     "sfmedir.v1.ImageUser/Findings", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let datasets = Method<DatasetsRequest, DatasetsReply>(
+    "sfmedir.v1.ImageUser/Datasets", clientStreams: true, serverStreams: true, idempotency: .idempotent)
   public static let similar = Method<SimilarHeader, SimilarHeader>(
     "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let queryImages = Method<QueryImagesHeader, QueryReply>(
