@@ -35,7 +35,9 @@ struct FetchCalls: Sendable {
     let context = call.context
     context.audit(files: [first], detail: request.withoutContent ? "metadata only" : "original")
     let audience = queries.audience(of: context)
-    var found = try await queries.state.read { try batch(for: request, $0.reader(for: audience)) }
+    var found = try await queries.state.read { [site = context.identity.site] in
+      try batch(for: request, at: site, $0.reader(for: audience))
+    }
     // A user without a grant does not learn that the file exists.
     if found.isEmpty {
       throw RPCError(.notStored, "file \(first.hex) is not stored, or not granted to this site")
@@ -94,7 +96,9 @@ struct FetchCalls: Sendable {
   }
 
   /// The first requested files that the caller may fetch and that fit one answer.
-  private func batch(for request: FetchFilesRequest, _ reader: RecordReader) throws -> [Found] {
+  private func batch(for request: FetchFilesRequest, at site: String, _ reader: RecordReader) throws
+    -> [Found]
+  {
     let objectID = ObjectID(request.objectID)
     // A malformed id names no object, and must not select all of them.
     guard objectID != nil || request.objectID.isEmpty else { return [] }
@@ -102,14 +106,19 @@ struct FetchCalls: Sendable {
     var recordBytes = 0
     var contentBytes: UInt64 = 0
     for bytes in request.fileIDs.prefix(FetchBatch.maximumFiles) {
-      guard let id = FileID(bytes), let (file, entry) = try reader.copy(of: id, in: objectID)
-      else { break }
+      guard let id = FileID(bytes) else { break }
+      var copy = try reader.copy(of: id, in: objectID)
+      if copy?.1.site != site, request.frozen || objectID != nil {
+        copy = try reader.datasetTable(of: site).removedCopy(of: id, in: objectID) ?? copy
+      }
+      guard let (file, entry) = copy else { break }
       let known = found.last?.requested.object.id == entry.id ? found.last : nil
       guard let object = try known?.requested.object ?? reader.objectTable.object(of: entry) else {
         break
       }
       let record = try known?.record ?? reader.bareRecord(of: entry, object)
-      let requested = try reader.requested(file, of: object, entry)
+      var requested = try reader.requested(file, of: object, entry)
+      requested.file.fileID = bytes
       recordBytes += requested.recordBytes + (known == nil ? record.encodedByteCount : 0)
       if !request.withoutContent { contentBytes += requested.file.sealedBytes }
       let fits = recordBytes <= FetchBatch.recordBytes && contentBytes <= FetchBatch.contentBytes

@@ -31,10 +31,15 @@ struct RowCalls: Sendable {
 
   private func commit(_ commit: RowCommit, _ context: CallContext) async throws -> CommitReply {
     try RowRules.check(commit)
-    let kinds = commit.rows.map(\.kind) + commit.conditions.map(\.kind)
+    let kinds =
+      commit.rows.filter { !DatasetRows.isName($0.name) }.map(\.kind)
+      + commit.conditions.map(\.kind)
     guard kinds.allSatisfy({ permits($0, context) }),
       commit.caller.isEmpty && commit.tokenCounts.isEmpty || context.identity.role == .imageOwner
-    else { throw RPCError(.permissionDenied, "a user's daemon changes only lists and settings") }
+    else {
+      throw RPCError(
+        .permissionDenied, "a user's daemon changes only lists, settings and data sets")
+    }
     let site = context.identity.site
     context.audit(
       files: commit.rows.filter { [.labels, .series, .study].contains($0.kind) }.map(\.id),
@@ -89,10 +94,11 @@ struct RowCalls: Sendable {
     }
     var seen: Set<RowName> = []
     let names = selected.filter {
-      (permits($0.kind, context) || request.namesTypedRow) && seen.insert($0).inserted
+      (permits($0.kind, context) || request.namesTypedRow || DatasetRows.isName($0))
+        && seen.insert($0).inserted
     }
     switch request.selection {
-    case .kind, .outdated,
+    case .kind, .outdated, .datasets,
       .type where !request.withVersions:
       try await queries.stream(names, context, { try $0.row($1, at: site) }, send: send)
     default:
@@ -177,6 +183,15 @@ struct RowCalls: Sendable {
         try $0.typedRowIndex(of: site)
           .names(.type(number), after: request.id, limit: CallLimits.maximumListed)
       }
+    case .datasets(let selection):
+      try CallLimits.check(selection.ids + selection.subjects, atMost: RowLimits.targets)
+      let named = try await queries.read(context) {
+        try $0.datasetTable(of: site).names(selection, limit: CallLimits.maximumListed)
+      }
+      return try await named
+        + queries.flatMap(selection.subjects, context) {
+          try $0.datasetTable(of: site).names(under: $1)
+        }
     case .unmarked: throw RPCError(.permissionDenied, "only an owner's daemon derives rows")
     case .outdated:
       return try await outdated(after: RowName(request.afterKind, request.id), context)

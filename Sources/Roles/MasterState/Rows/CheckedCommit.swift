@@ -51,6 +51,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
       guard try row.stated.references.allSatisfy(rowReferences(of: site).accepts) else {
         throw RPCError(.rowChanged, "the row '\(row.name)' refers to a row that is gone")
       }
+      try datasetTable(of: site).checkFiles(of: row)
       toggled += try fileTable.files(changedBy: row, at: site)
     }
     for row in writtenInOrder where row.kind == .object { try checkObject(row) }

@@ -92,12 +92,28 @@ package enum RowRules {
       allowed.hasNoHistory = facts.hasNoHistory
       if Learners.isValid(facts.learner) { allowed.learner = facts.learner }
     }
+    if DatasetRows.isName(row.name) {
+      guard isOfDataset(facts) else { return false }
+      allowed.keptFiles = facts.keptFiles
+    }
     return facts == allowed && facts.consents.count <= RowLimits.consents
       && Set(facts.consents).count == facts.consents.count
       && facts.consents.allSatisfy { $0.count == ObjectLimits.tokenBytes }
       && (facts.collection.isEmpty || Identity.isName(facts.collection))
       && facts.collection != CollectionName.defaultName
       && zip(facts.removed, facts.removed.dropFirst()).allSatisfy { $0 < $1 }
+  }
+
+  /// Whether these are the facts of a data set or of a case in one. A user's daemon writes such
+  /// rows, so they must affect nothing but the expiry of the files that they name.
+  private static func isOfDataset(_ facts: RowFacts) -> Bool {
+    var plain = RowFacts(deleted: facts.deleted, type: DatasetRows.setType, hasNoHistory: true)
+    guard SeriesID.isMarked(facts.parent) else { return facts == plain }
+    plain.parent = facts.parent
+    plain.type = DatasetRows.caseType
+    plain.keptFiles = facts.keptFiles
+    return facts == plain && facts.keptFiles.count.isMultiple(of: FileID.byteCount)
+      && facts.keptFiles.count <= DatasetRows.maximumFiles * FileID.byteCount
   }
 
   private static func hasValidSeals(_ row: SealedRow) -> Bool {

@@ -42,8 +42,12 @@ package struct ErasureTable: StateTable {
       try $0.file.isKept && fileTable.wasRemoved($0, before: until)
     }
     let entries = try Set(copies.map(\.objectID)).compactMap(objectTable.entry(_:))
-    let unheld = Set(try expiring(entries).map(\.id))
-    copies.removeAll { !unheld.contains($0.objectID) }
+    let unheld = try expiring(entries).reduce(into: [ObjectID: Set<FileID>]()) {
+      $0[$1.id] = try datasetTable(of: $1.site).keptFiles(in: $1.series)
+    }
+    copies.removeAll { copy in
+      FileID(copy.file.fileID).flatMap { unheld[copy.objectID]?.contains($0) } != false
+    }
     let event = AuditEvent(
       action: "erased", files: Set(copies.map(\.file.fileID)).inOrder,
       detail: "the removal can no longer be undone")
@@ -65,6 +69,9 @@ package struct ErasureTable: StateTable {
     let ids = Set(copies.map(\.file.fileID)).inOrder
     let isLoss = try isLargePart(adding: ids.count) || isFirst && order.wholeSite
     for copy in copies { try note(copy.file.fileID, in: copy.objectID.bytes, by: order) }
+    for set in try datasetTable(of: order.site).dropCases(with: copies) {
+      try note(DatasetRows.name(ofCase: 0, in: set).id, in: DatasetRows.erasureKey, by: order)
+    }
     let changed = try forget(copies, isOrdered: true)
     try objectTable.refresh(changed)
     for copy in copies { try exclusionTable.keepTombstones(of: copy, by: scope) }
@@ -247,6 +254,10 @@ package struct ErasureTable: StateTable {
       .prefix(100 - outcome.movedStudies.count)
     }
     outcome.learners = try erasedNames(of: order.site).learners(erasedBy: order.number)
+    outcome.learners += try database.all(
+      "SELECT file_id FROM erasures WHERE number = ? AND object_id = ? ORDER BY file_id",
+      [Self.value(order), .blob(DatasetRows.erasureKey)]
+    ) { "each model that was trained on the data set \(DatasetRows.set(of: $0.blob(0)).hex)" }
     // The ids of files begin with f.
     outcome.erasedFiles =
       try database.first(

@@ -152,7 +152,8 @@ package struct FileTable: StateTable {
   /// Examines the next `limit` files that were removed before `time` and can still be restored.
   /// `time` is no date, but the total time for which the cluster has had a leader.
   ///
-  /// - Returns: the ids of those under no hold, and their last place, or nil if there was none.
+  /// - Returns: the ids of those that no hold or data set keeps, and their last place, or nil if
+  ///   there was none.
   package func removedFiles(until time: RunningTime, after place: RemovalPlace?, limit: Int) throws
     -> (ids: [FileID], last: RemovalPlace?)
   {
@@ -170,9 +171,11 @@ package struct FileTable: StateTable {
     }
     let files = try expiring(entries).flatMap { entry in
       let numbers = byObject[entry.number, default: []].map { UInt32($0.number) }
-      return try names(of: Set(numbers), in: entry.number)
+      let kept = try datasetTable(of: entry.site).keptFiles(in: entry.series)
+      return try names(of: Set(numbers), in: entry.number).compactMap { FileID($0.fileID) }
+        .filter { !kept.contains($0) }
     }
-    return (files.compactMap { FileID($0.fileID) }, places.last)
+    return (files, places.last)
   }
 
   /// Returns the files that a new version of an object's row would remove or restore, in their

@@ -1,0 +1,103 @@
+import Base
+import Messages
+import RPC
+import SQLite
+
+/// Finds the files that the data sets of one site keep (docs/design/datasets.md).
+package struct DatasetTable: StateTable {
+  package let database: Database
+  let site: String
+
+  private var rows: RowTable { rowTable(of: site) }
+
+  /// Returns the names of the rows that a selection of cases means. They need not exist.
+  package func names(_ selection: DatasetRowSelection, limit: Int) throws -> [RowName] {
+    var names = selection.ids.map { RowName(.typed, $0) }.filter(DatasetRows.isName)
+    if !selection.after.isEmpty {
+      let set = DatasetRows.set(of: selection.after)
+      names += try database.all(
+        "SELECT id FROM rows WHERE site = ? AND kind = ? AND id > ? AND id <= ?"
+          + " ORDER BY id LIMIT ?",
+        [
+          .text(site), .number(RowKind.typed.rawValue), .blob(selection.after),
+          .blob(DatasetRows.name(ofCase: .max, in: set).id), .number(limit),
+        ]
+      ) { RowName(.typed, $0.blob(0)) }.filter(DatasetRows.isName)
+    }
+    return names
+  }
+
+  /// Returns the names of the cases of all sets in the series under an id of any level.
+  package func names(under id: [UInt8]) throws -> [RowName] {
+    let objects = try nameTable(of: site).matches(of: id).map(\.objectID)
+    let series = Set(try objects.compactMap { try objectTable.entry($0)?.series })
+    return try series.sorted().flatMap { try names(in: $0) }
+  }
+
+  private func names(in series: SeriesID?) throws -> [RowName] {
+    guard let series else { return [] }
+    return try rows.typedRows(below: series.bytes).filter(DatasetRows.isName)
+  }
+
+  private func files(of name: RowName) throws -> [FileID] {
+    DatasetRows.files(in: try rows.facts(.typed, name.id).keptFiles)
+  }
+
+  /// Returns the files of a series that must not expire.
+  func keptFiles(in series: SeriesID?) throws -> Set<FileID> {
+    Set(try names(in: series).flatMap(files))
+  }
+
+  /// Returns a removed copy of a file that a set keeps, or nil. A correction may have given its
+  /// instance to another patient, so the objection of that patient counts too.
+  package func removedCopy(of id: FileID, in objectID: ObjectID?) throws -> (
+    ObjectFile, ObjectEntry
+  )? {
+    let copies = try fileTable.copies(named: id.bytes, at: site)
+    guard let copy = copies.last(where: { $0.objectID == objectID ?? $0.objectID }),
+      let entry = try objectTable.entry(copy.objectID), try keptFiles(in: entry.series).contains(id)
+    else { return nil }
+    let others = try fileTable.copies(named: copy.file.instanceToken, at: site)
+    let isWithheld = try others.contains { try objectTable.entry($0.objectID)?.isWithheld == true }
+    return isWithheld ? nil : (copy.file, entry)
+  }
+
+  /// Throws unless each file that a new row keeps is visible in its series. So no set loses a file
+  /// to a race with its expiry, and none brings a removed file back.
+  func checkFiles(of row: SealedRow) throws {
+    guard !row.stated.keptFiles.isEmpty, !row.stated.deleted,
+      try rows.facts(.typed, row.id) != row.stated
+    else { return }
+    var missing = Set(DatasetRows.files(in: row.stated.keptFiles))
+    for match in try nameTable(of: site).objects(below: row.stated.parent) {
+      guard let entry = try objectTable.entry(match.objectID) else { continue }
+      missing.subtract(
+        try fileTable.files(of: entry).compactMap {
+          $0.isVisible ? FileID($0.fileID) : nil
+        })
+    }
+    guard missing.isEmpty else {
+      throw RPCError(.rowChanged, "a file of the row '\(row.name)' was removed meanwhile")
+    }
+  }
+
+  /// Drops the cases that have any of these erased files, and returns the ids of their sets.
+  func dropCases(with copies: [FileTable.Copy]) throws -> [[UInt8]] {
+    let erased = Set(copies.compactMap { FileID($0.file.fileID) })
+    let series = Set(
+      try Set(copies.map(\.objectID)).compactMap { try objectTable.entry($0)?.series })
+    var sets: Set<[UInt8]> = []
+    for name in try series.sorted().flatMap({ try names(in: $0) })
+    where try !erased.isDisjoint(with: files(of: name)) {
+      try rows.drop(name)
+      sets.insert(DatasetRows.set(of: name.id))
+    }
+    return sets.inOrder
+  }
+}
+
+extension StateTable {
+  package func datasetTable(of site: String) -> DatasetTable {
+    DatasetTable(database: database, site: site)
+  }
+}
