@@ -20,10 +20,11 @@ extension ImageUser {
     call.context.audit(files: [fileID.bytes])
     let further = request.furtherIDs.map(FileID.init).prefix { $0 != nil }
     var rest = ([fileID] + further.compactMap { $0 })[...]
-    let access = CaseAccess(
+    var access = CaseAccess(
       user: self, context: call.context, purpose: request.purpose,
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, use: request.recent ? .export : .exact
     )
+    access.readsFrozen = request.frozen
     var ahead = FilesAhead(for: access)
     // The position of the first file that the audit lacks.
     var unaudited = 1

@@ -40,6 +40,8 @@ public final class ImageUser: Sendable {
   let conversions: AdmissionGate
   /// Keeps the lists of objects from filling the connection to the leader.
   let listings: AdmissionGate
+  /// Lets one data set be frozen at a time, because its cases are in memory meanwhile.
+  let freezing = AdmissionGate(name: "data sets", places: 1, bytes: 1, queueLimit: 8)
   let index: IndexKeeper
   /// The main view's index, which knows the objections, if this is the view for researchers;
   /// otherwise nil.
@@ -240,6 +242,7 @@ public final class ImageUser: Sendable {
     startEmbeddingReports(on: workers)
     damage.start(on: workers)
     opener.start(on: workers)
+    DatasetService.start(on: workers, at: self)
     growth.start(on: workers, with: index)
     models.encoders.watch(on: workers)
     workers.start(Worker("lists", every: .seconds(45), after: .seconds(45), priority: .utility)) {
@@ -369,6 +372,9 @@ public final class ImageUser: Sendable {
       try await link.run { try await self.settings.serve(call) }
     }
     router.unary(ImageUserMethods.findings) { [self] in try await describeFindings($0, $1) }
+    router.streaming(ImageUserMethods.datasets) { [self] in
+      try await DatasetService.run($0, at: self)
+    }
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] in
       try await FrameService(user: view(for: $0.context)).serve($0)

@@ -16,6 +16,7 @@ extension Site {
     request.pseudonymised = purpose == .research
     // A daemon that knows no purposes refuses withheld patients to a server only by this flag.
     request.recent = isServer
+    request.frozen = readsFrozen
     return request
   }
 

@@ -23,6 +23,8 @@ package struct Site: Sendable {
   private var reason: String?
   /// What the cases are wanted for. The user's daemon decides what that admits.
   package private(set) var purpose = Purpose.browsing
+  /// Whether files are read for a data set, which keeps removed and replaced ones.
+  var readsFrozen = false
   /// The id under which changes are made, so that one undo takes them back.
   package private(set) var command = CommandID(
     marking: Runtime.entropy.bytes(CommandID.byteCount))

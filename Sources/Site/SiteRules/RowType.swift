@@ -75,6 +75,7 @@ public struct RowType: Sendable {
     TrainingRecord.rowType,
     ReportPart.rowType, ReportsExamined.rowType, WaitingPart.rowType,
     LegalHold.rowType, RetentionRule.rowType, DateAnchor.rowType,
+    Dataset.rowType, DatasetCase.rowType,
   ]
 
   /// Returns the type of a row, or nil if the row is not typed, or is of a later version.

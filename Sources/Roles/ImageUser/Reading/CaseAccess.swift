@@ -31,6 +31,8 @@ struct CaseAccess: Sendable {
   var use: Use
   /// Whether lists have the series whose pixels are held back, so that an export can count them.
   var listsHeld = false
+  /// Whether the call also gets removed and replaced files, if a data set keeps them.
+  var readsFrozen = false
   private let start = Instant.now
   private let indexTime = Locked<Timestamp?>(nil)
 
@@ -114,7 +116,8 @@ struct CaseAccess: Sendable {
 
   /// Returns the permit for a file of a fetched record, or nil if the call may not see it.
   func permit(for file: ObjectFile, in view: CaseView) async throws -> Permit? {
-    guard !view.isWithheld || purpose == .care else { return nil }
+    // A series without visible files counts as held, so only the gate can decide about frozen ones.
+    guard !view.isWithheld || purpose == .care || readsFrozen && view.isHeld else { return nil }
     let verdict = try await decide([file], in: view)[0]
     return try? verdict.get()
   }
@@ -159,7 +162,7 @@ struct CaseAccess: Sendable {
   /// Returns the view of a fetched file. Throws `NotStored` if the call may not see it.
   func admit(_ fetched: FetchedFile) async throws -> (view: CaseView, permit: Permit) {
     let view = try fetched.view.get()
-    guard !view.hidden.contains(fetched.file.number),
+    guard !view.hidden.contains(fetched.file.number) || readsFrozen,
       let permit = try await permit(for: fetched.file, in: view)
     else { throw Self.unavailable }
     return (view, permit)
@@ -222,10 +225,11 @@ struct CaseAccess: Sendable {
   private func decrypt(_ fetched: FetchedFile) async throws -> CaseFile {
     let (view, permit) = try await admit(fetched)
     var opened = CaseFile(view: view, permit: permit, description: try fetched.description.get())
+    opened.isRemoved = view.hidden.contains(fetched.file.number)
     guard fetched.wantsContent else { return opened }
     opened.content = try await reader.content(of: fetched, opened)
     if !permit.boxes.isEmpty { try await opened.paint(at: user, for: context.caller) }
-    if use.readsAhead {
+    if use.readsAhead, !opened.isRemoved {
       user.readAhead.start(around: opened.description.id, in: view.id, for: self)
     }
     return opened
@@ -259,6 +263,9 @@ struct CaseFile: Sendable {
 
   /// The metadata of `content` if that is a painted copy.
   var painted: FileMetadata?
+  /// Whether only a data set keeps the file.
+  var isRemoved = false
 
+  var mayBeCached: Bool { !permit.isOnlyForCare && !isRemoved }
   var metadata: FileMetadata { painted ?? description.metadata }
 }

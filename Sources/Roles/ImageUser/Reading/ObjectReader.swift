@@ -78,7 +78,10 @@ struct ObjectReader: Sendable {
     let revision = cache.revision
     var batch = try await SealedBatch(ids, withContents: withContents, access)
     for at in batch.files.indices { batch.files[at].revision = revision }
-    await cache.keep(batch.files, askedAt: revision)
+    // A removed file of a data set would hide a later copy.
+    if batch.files.allSatisfy({ $0.file.removedAtMilliseconds == 0 }) {
+      await cache.keep(batch.files, askedAt: revision)
+    }
     return batch
   }
 
@@ -99,7 +102,7 @@ struct ObjectReader: Sendable {
     }
     // A thumbnail stands for its series, and few of those are opened.
     let keeps =
-      usesCache && cache.folder.isWritable && !opened.permit.isOnlyForCare
+      usesCache && cache.folder.isWritable && opened.mayBeCached
       && (access.use != .glance || view.visibleFiles == 1)
     // Only the digest shows that an owner has exchanged a file when it wrote the object anew. The
     // command line verifies it itself; a browser that saves an export does not, and any reader may
@@ -157,7 +160,7 @@ struct ObjectReader: Sendable {
   }
 
   private func stripes(of opened: CaseFile, askedAt revision: UInt64) -> CachedStripes? {
-    guard cache.folder.isEnabled, usesCache || access.isOffline, !opened.permit.isOnlyForCare
+    guard cache.folder.isEnabled, usesCache || access.isOffline, opened.mayBeCached
     else { return nil }
     return CachedStripes(
       cache: cache, file: opened.description, object: opened.view.id, revision: revision)

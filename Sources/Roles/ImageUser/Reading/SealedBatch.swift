@@ -17,7 +17,7 @@ struct SealedBatch: Sendable {
     let age = access.maximumAgeMilliseconds
     let request = FetchFilesRequest(
       fileIDs: ids.prefix(FetchBatch.maximumFiles).map(\.bytes), maximumAgeMilliseconds: age,
-      withoutContent: !withContents)
+      withoutContent: !withContents, frozen: access.readsFrozen)
     self = try await access.user.reads.ask(maximumAgeMilliseconds: age, within: access.context) {
       master in
       let call = try await master.open(

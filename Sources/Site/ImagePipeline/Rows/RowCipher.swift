@@ -87,7 +87,7 @@ public struct RowCipher: Sendable {
   /// them.
   ///
   /// Most kinds of rows also need the secret from which the site derives its ids. A daemon without
-  /// it can encrypt only the rows of consents, lists and settings.
+  /// it can encrypt only the rows of consents, lists, settings and data sets.
   public func commit(of rows: [PlainRow]) throws(PipelineError) -> RowCommit {
     let naming = try? SiteNaming(site: site, keys: keys)
     var commit = RowCommit(commitID: Runtime.entropy.bytes(16))
@@ -160,7 +160,9 @@ public struct RowCipher: Sendable {
     let keys = plain.objectKey.map { [$0, naming?.labelKey(of: plain.facts.parent)] } ?? []
     row.sealed = PaddedText(plain.content, keys: keys.compactMap { $0 }).sealed(
       to: Self.paddedBytes(of: plain), under: own.key, version: own.version, additional)
-    if [.consent, .list, .setting].contains(row.kind) { return row }
+    if [.consent, .list, .setting].contains(row.kind) || DatasetRows.isName(row.name) {
+      return row
+    }
     guard let naming else { throw .keyMissing(.identity(of: site), version: 0) }
     row.shared = try sharedPart(of: plain, naming, additional)
     return row

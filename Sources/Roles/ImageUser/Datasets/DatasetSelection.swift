@@ -1,0 +1,239 @@
+import Base
+import Cases
+import Catalogue
+import Dicom
+import Messages
+import RPC
+import Similarity
+import SiteRules
+
+/// Finds the series that a data set takes, with their files and labels of this moment.
+struct DatasetSelection: Sendable {
+  /// A case that has no number and no part yet.
+  struct Candidate: Sendable {
+    var value: DatasetCase
+    let patient: PatientID
+    /// The patients with whom a merge is proposed.
+    let doubted: [PatientID]
+  }
+
+  private enum Outcome: Sendable {
+    case taken(Candidate, pictures: [DescriptorSet.Entry])
+    case leftOut(DatasetGap)
+    case waiting
+  }
+
+  private(set) var candidates: [Candidate] = []
+  private(set) var gaps: [DatasetGap: Int] = [:]
+  /// The series whose pixels wait for their check.
+  private(set) var waiting: [[UInt8]] = []
+  /// The pictures of the candidates. An item is the place of its candidate.
+  private(set) var copies = NearCopies()
+  private(set) var unembedded = 0
+  /// The number of each patient, counted from 0.
+  private(set) var people: [PatientID: Int] = [:]
+
+  private let set: Dataset
+  /// The site's main catalogue.
+  private let view: CatalogueView
+
+  /// The most pictures that are compared in all, and of one series.
+  private static let pictureBudget = 2_000_000
+  private static let picturesOfSeries = 64
+  /// The room for the value of a row.
+  private static let maximumCaseBytes = 60 << 10
+
+  /// - Parameter caller: the catalogue in which the caller's filter selects.
+  init(
+    for set: Dataset, filter: SeriesFilter, ids: [[UInt8]], in caller: CatalogueView,
+    main: CatalogueView
+  ) async throws {
+    self.set = set
+    view = main
+    let rows = try await select(filter, ids: ids, in: caller)
+    let share = max(1, min(Self.picturesOfSeries, Self.pictureBudget / max(1, rows.count)))
+    let outcomes = rows.loading { [self] in try await examine($0, pictures: share) }
+    for try await (row, outcome) in outcomes {
+      switch outcome {
+      case .leftOut(let gap): gaps[gap, default: 0] += 1
+      case .waiting: waiting.append(row.series.bytes)
+      case .taken(let candidate, let pictures): add(candidate, pictures)
+      }
+    }
+  }
+
+  private mutating func add(_ candidate: Candidate, _ pictures: [DescriptorSet.Entry]) {
+    let person = people[candidate.patient] ?? people.count
+    people[candidate.patient] = person
+    for picture in pictures {
+      copies.add(
+        picture.descriptor, embedding: picture.embedding, encoder: picture.place.encoder,
+        item: candidates.count, person: person)
+    }
+    if pictures.allSatisfy({ $0.embedding == nil }) { unembedded += 1 }
+    candidates.append(candidate)
+  }
+
+  // MARK: Series
+
+  /// A selected series, with a file by which each catalogue finds it.
+  private struct Row: Sendable {
+    let series: SeriesID
+    let central: FileID
+  }
+
+  /// Returns the own site's matching series in the order of their ids, which no later upload or
+  /// label changes.
+  private mutating func select(_ filter: SeriesFilter, ids: [[UInt8]], in caller: CatalogueView)
+    async throws -> [Row]
+  {
+    var open = filter
+    open.consented = false
+    let whole = try await caller.narrowed(caller.access.user.condition(open), to: filter.ids)
+    let uncompared = try await caller.index.coverage(of: filter, whole)?.uncomparedSeries ?? 0
+    if uncompared > 0, ids.isEmpty { gaps[.uncompared] = Int(uncompared) }
+    var found: [SeriesID: FileID] = [:]
+    var foreign: Set<[UInt8]> = []
+    let step = CatalogueView.maximumNamed
+    for start in stride(from: 0, to: max(1, ids.count), by: step) {
+      let named = try await subjects(Array(ids[start...].prefix(step)), in: caller)
+      let condition = ids.isEmpty ? whole : try await caller.index.narrowed(whole, to: named)
+      var unseen = Set(named.map(\.bytes))
+      var position: Int64 = 0
+      while case let page = try await caller.index.series(
+        meeting: condition, after: position, limit: CatalogueView.pageRows), let last = page.last
+      {
+        for central in page.compactMap(\.entry.central) {
+          unseen.subtract([central.patientID, central.studyID, central.seriesID])
+          if central.site != view.access.user.site {
+            foreign.insert(central.seriesID)
+          } else if let series = SeriesID(central.seriesID), let file = FileID(central.fileID) {
+            found[series] = file
+          } else {
+            gaps[.damaged, default: 0] += 1
+          }
+        }
+        guard found.count <= Dataset.maximumCases else {
+          throw RPCError(.outOfRange, "a data set has at most \(Dataset.maximumCases) cases")
+        }
+        position = last.position
+      }
+      if !unseen.isEmpty { gaps[.notSelected, default: 0] += unseen.count }
+    }
+    if !foreign.isEmpty { gaps[.otherSite] = foreign.count }
+    return found.map(Row.init).sorted { $0.series < $1.series }
+  }
+
+  /// Returns the subjects that ids name. A file stands for its series.
+  private mutating func subjects(_ ids: [[UInt8]], in caller: CatalogueView) async throws
+    -> [Subject]
+  {
+    var subjects: [Subject] = []
+    for id in ids {
+      var subject = Subject(id)
+      if case .file(let file) = subject {
+        subject = Subject(try await caller.file(file)?.entry.seriesID ?? [])
+      }
+      if let subject { subjects.append(subject) } else { gaps[.notSelected, default: 0] += 1 }
+    }
+    return subjects
+  }
+
+  // MARK: Files
+
+  private func examine(_ row: Row, pictures share: Int) async throws -> Outcome {
+    try Task.checkCancellation()
+    guard let known = try await view.index.files([row.central])[0],
+      let slice = try await view.index.slices(of: [known])[0],
+      case let central = known.entry, let patient = PatientID(central.patientID)
+    else { return .leftOut(.changed) }
+    guard central.problem.isEmpty else { return .leftOut(.damaged) }
+    guard view.access.admits(central) else { return .leftOut(.withheld) }
+    var files: [FileEntry] = []
+    var permits: [[UInt8]: Permit] = [:]
+    if set.pseudonymised {
+      let reader = SeriesContents.Reader(request: ListSeriesRequest(purpose: .research), view: view)
+      let verdicts = try await reader.contents(of: slice.series, number: slice.seriesNumber)
+        .verdicts
+      for (entry, verdict) in verdicts {
+        if case .failure(let refusal) = verdict {
+          return refusal.reason == .unchecked ? .waiting : .leftOut(.gate)
+        }
+        permits[entry.fileID] = try? verdict.get()
+      }
+      guard verdicts.count >= slice.series.files else { return .leftOut(.gate) }
+      let places = verdicts.map { $0.entry.metadata?.filePlace ?? SlicePlace() }
+      files = SeriesGeometry(places).order.map { verdicts[$0].entry }
+    } else {
+      files = try await view.files(ofSeries: slice.seriesNumber)
+    }
+    if let lost = files.first(where: \.isUnreadable) {
+      throw RPCError(.notEnoughShadows, "file \(lost.fileID.shortID) cannot be read now")
+    }
+    guard files.allSatisfy({ $0.problem.isEmpty && $0.metadata?.damage.isEmpty == true }) else {
+      return .leftOut(.damaged)
+    }
+    files.removeAll { $0.metadata?.width == 0 }
+    if files.isEmpty { return .leftOut(.noPictures) }
+    var value = describe(files, central: central)
+    value.painting = DatasetPresence.painting(by: files.compactMap { permits[$0.fileID] })
+    guard files.count <= DatasetRows.maximumFiles,
+      value.encodedByteCount - value.files.count <= Self.maximumCaseBytes
+    else { return .leftOut(.tooLarge) }
+    let doubted = (central.patient?.doubts ?? []).compactMap { PatientID($0.otherPatient) }
+    return .taken(
+      Candidate(value: value, patient: patient, doubted: doubted),
+      pictures: try await pictures(ofSeries: slice.seriesNumber, atMost: share))
+  }
+
+  /// - Parameters:
+  ///   - files: have the form of the set. Invariant: not empty.
+  ///   - central: the entry of the main catalogue, which knows device and institution.
+  private func describe(_ files: [FileEntry], central: FileEntry) -> DatasetCase {
+    var value = DatasetCase(seriesID: central.seriesID, files: files.flatMap(\.fileID))
+    value.central = UInt32(files.firstIndex { $0.fileID == central.fileID } ?? 0)
+    var targets: Set<String> = []
+    for (at, file) in files.enumerated() {
+      var own: [Label] = []
+      for label in file.metadata?.labels ?? []
+      where ![Label.report, Label.patient].contains(label.key) && !label.value.isEmpty {
+        let plain = Label(
+          key: label.key, value: label.value, frameNumber: label.frameNumber, box: label.box)
+        if label.key == set.target { targets.insert(label.value) }
+        if label.hasPlace || label.level == .file && files.count > 1 {
+          own.append(plain)
+        } else if !value.labels.contains(plain) {
+          value.labels.append(plain)
+        }
+      }
+      if !own.isEmpty { value.fileLabels.append(DatasetFileLabels(file: UInt32(at), labels: own)) }
+      value.slices &+= max(1, file.metadata?.frames ?? 1)
+    }
+    value.targets = targets.sorted()
+    let metadata = files[Int(value.central)].metadata ?? FileMetadata()
+    value.format = metadata.format
+    value.modality = metadata.dicom?.modality ?? ""
+    value.year = UInt32((metadata.dicom?.studyDate ?? "").prefix(4)) ?? 0
+    if let setup = PictureSetup.values(of: central, labels: central.metadata?.labels ?? []) {
+      value.device = setup[0].split(separator: "\n").joined(separator: " ").shortened(toBytes: 200)
+      value.site = setup[2].split(separator: "\n").dropFirst().joined(separator: " ")
+        .shortened(toBytes: 200)
+    }
+    return value
+  }
+
+  /// Returns key slices first. The order depends only on the pictures, so two copies of a series
+  /// give the same ones.
+  private func pictures(ofSeries number: UInt32, atMost count: Int) async throws
+    -> [DescriptorSet.Entry]
+  {
+    var all: [(key: UInt64, picture: DescriptorSet.Entry)] = []
+    for object in try await view.index.objects(ofSeries: number) {
+      for picture in try await view.index.pictures(of: object) {
+        let hash = UInt64(Checksum.crc32c(picture.descriptor.bytes))
+        all.append((hash + (picture.embedding == nil ? 1 << 32 : 0), picture))
+      }
+    }
+    return all.sorted { $0.key < $1.key }.prefix(count).map(\.picture)
+  }
+}

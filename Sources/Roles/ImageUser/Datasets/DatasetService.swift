@@ -1,0 +1,277 @@
+import Base
+import Cases
+import Messages
+import RPC
+import SiteRules
+
+/// Answers `Datasets`.
+struct DatasetService {
+  typealias Call = ServerCall<DatasetsRequest, DatasetsReply>
+
+  /// The main view of the daemon.
+  private let user: ImageUser
+  private let call: Call
+  private let store: DatasetStore
+
+  private static let maximumSets = 1000
+  private static let maximumClasses = 2000
+  private static let maximumWaiting = 20_000
+  private static let replyBytes = 256 << 10
+
+  private var context: CallContext { call.context }
+  private var person: Identity { call.context.identity }
+
+  static func run(_ call: Call, at user: ImageUser) async throws {
+    let request = try await call.receiveMessage()
+    try await user.link.require(call.context)
+    let service = DatasetService(
+      user: user, call: call, store: DatasetStore(at: user, call.context))
+    guard try await user.findings.keepsRows(call.context) else {
+      if case .list = request.action { return try await call.send(DatasetsReply()) }
+      throw RPCError(.failedPrecondition, "data sets need 'sfmedir admin upgrade' first")
+    }
+    switch request.action {
+    case .list(let listing): try await service.list(of: listing.subjects)
+    case .read(let reading): try await service.read(reading)
+    case .freeze(let plan): try await service.freeze(plan, request.filter ?? SeriesFilter())
+    case .discard(let reference): try await service.delete(reference)
+    case nil: throw RPCError(.invalidArgument, "the request has no action")
+    }
+  }
+
+  /// Starts the worker that deletes unfinished sets, which would keep their files for ever.
+  static func start(on workers: Workers, at user: ImageUser) {
+    workers.start(
+      Worker("datasets", every: .seconds(600), after: .seconds(600), priority: .utility)
+    ) {
+      let context = CallContext.background(seconds: 3600)
+      guard try await user.findings.keepsRows(context) else { return .idle }
+      try await DatasetStore(at: user, context).discardAbandoned()
+      return .idle
+    }
+  }
+
+  // MARK: What a caller sees
+
+  private func sees(_ set: Dataset) -> Bool {
+    set.version > 0 && (set.pseudonymised || !person.isResearcher)
+  }
+
+  /// A researcher learns nothing about objections.
+  private func shown(_ set: Dataset) -> Dataset {
+    var set = set
+    set.request = []
+    if person.isResearcher { set.leftOut.removeAll { $0.reason == DatasetGap.withheld.rawValue } }
+    return set
+  }
+
+  private func requireFiles() throws(RPCError) {
+    guard person.opensFiles else {
+      throw RPCError(
+        .permissionDenied, "the cases of a data set need the role reader or researcher")
+    }
+  }
+
+  private func catalogue(of user: ImageUser) async throws -> CatalogueView {
+    let access = CaseAccess(user: user, context: context)
+    let view = try await CatalogueView(current: access)
+    try access.requireOnline()
+    return view
+  }
+
+  /// Returns the set that a reference means, also a deleted one.
+  private func find(_ typed: String) async throws -> Dataset {
+    let parts = typed.withoutOuterBlanks.split(separator: ":", omittingEmptySubsequences: false)
+    let name = try Dataset.name(from: String(parts[0]))
+    var found: Dataset?
+    if parts.count > 1 {
+      guard parts.count == 2, let version = UInt32(parts[1]) else {
+        throw RPCError(.invalidArgument, "a version is a number, as in '\(name):2'")
+      }
+      found = try await store.set(named: name, version: version)
+    } else {
+      let all = try await store.all().filter(sees)
+      let cited = all.filter {
+        name.count >= 12 && ($0.id.hex == name || $0.digest.hex.hasPrefix(name))
+      }
+      let named = all.contains { $0.name == name } ? all.filter { $0.name == name } : cited
+      found = named.last { $0.deletedAtMilliseconds == 0 } ?? named.last
+    }
+    guard let found, sees(found) else {
+      let hint = person.isResearcher ? "; researchers see only sets that are pseudonymised" : ""
+      throw RPCError(.notFound, "there is no data set '\(parts.joined(separator: ":"))'\(hint)")
+    }
+    return found
+  }
+
+  // MARK: Actions
+
+  private func list(of subjects: [[UInt8]]) async throws {
+    guard subjects.isEmpty || !person.isResearcher else {
+      throw RPCError(.permissionDenied, "the sets of a patient need the role officer or reader")
+    }
+    _ = try CatalogueView.subjects(subjects)
+    var sets = try await store.all().filter(sees)
+    var counts: [[UInt8]: UInt32] = [:]
+    if !subjects.isEmpty {
+      context.audit(files: subjects, detail: "the data sets of these cases")
+      counts = try await store.counts(of: subjects)
+      sets.removeAll { counts[$0.id] == nil }
+    }
+    for start in stride(from: 0, to: max(1, sets.count), by: 50) {
+      let part = sets[start...].prefix(50)
+      try await call.send(
+        DatasetsReply(sets: part.map(shown), subjectCases: part.compactMap { counts[$0.id] }))
+    }
+  }
+
+  private func read(_ reading: DatasetReading) async throws {
+    if reading.withCases || !reading.numbers.isEmpty { try requireFiles() }
+    guard reading.numbers.count <= CatalogueView.maximumNamed else {
+      throw RPCError(.invalidArgument, "at most \(CatalogueView.maximumNamed) cases can be named")
+    }
+    let set = try await find(reading.reference)
+    guard set.deletedAtMilliseconds == 0 else {
+      throw RPCError(.notFound, "the data set \(set.reference) was deleted")
+    }
+    context.audit(detail: "the data set \(set.reference)")
+    let presence = DatasetPresence(view: try await catalogue(of: user))
+    var tally = DatasetTally(set)
+    func take(_ page: [DatasetCase]) async throws {
+      let states = try await presence.states(of: page, isPseudonymised: set.pseudonymised)
+      let admitted = zip(page, states).filter { $1.isAdmitted }
+      if reading.withCases { try await send(admitted.map(\.0)) }
+      guard reading.numbers.isEmpty else { return }
+      for (one, state) in admitted { tally.add(one, of: state.patient) }
+    }
+    guard reading.numbers.isEmpty else {
+      try await take(store.cases(reading.numbers, of: set))
+      return try await call.send(DatasetsReply(sets: [shown(set)]))
+    }
+    try await store.forEachPage(of: set, take)
+    let card = try await compute { [tally] in tally.card }
+    guard card.droppedCases > 0 || card.presentDigest == set.digest else {
+      throw RPCError(.dataLoss, "the cases of \(set.reference) do not have its digest")
+    }
+    try await call.send(DatasetsReply(sets: [shown(set)], card: card))
+  }
+
+  private func send(_ cases: [DatasetCase]) async throws {
+    var rest = cases[...]
+    while !rest.isEmpty {
+      var room = Self.replyBytes
+      let fitting = rest.prefix {
+        room -= $0.encodedByteCount
+        return room >= 0
+      }
+      let part = Array(rest.prefix(max(1, fitting.count)))
+      context.audit(files: part.map(\.seriesID))
+      try await call.send(DatasetsReply(cases: part))
+      rest = rest.dropFirst(part.count)
+    }
+  }
+
+  private func delete(_ reference: String) async throws {
+    guard reference.contains(":") else {
+      throw RPCError(.invalidArgument, "name the version to delete, as in 'knee:2'")
+    }
+    let set = try await find(reference)
+    let isOwn = Identity.person(named: set.author) == Identity.person(named: person.node)
+    guard isOwn || person.roles.contains(.officer) else {
+      throw RPCError(.permissionDenied, "only its author or an officer can delete \(set.reference)")
+    }
+    context.audit(detail: "deleted the data set \(set.reference)")
+    let deleted = set.deletedAtMilliseconds > 0 ? set : try await store.delete(set)
+    try await call.send(DatasetsReply(sets: [shown(deleted)]))
+  }
+
+  // MARK: Freezing
+
+  private func freeze(_ plan: DatasetPlan, _ filter: SeriesFilter) async throws {
+    try requireFiles()
+    guard plan.ids <= Dataset.maximumIDs else {
+      throw RPCError(.invalidArgument, "at most \(Dataset.maximumIDs) ids can be named")
+    }
+    let bulk = try await call.receiveBulk(count: 16 * UInt64(plan.ids), maximum: .max)
+    let ids = stride(from: 0, to: bulk.count, by: 16).map { Array(bulk[$0..<$0 + 16]) }
+    let turn = try await user.freezing.enter(for: context.caller)
+    defer { turn.leave() }
+    let all = try await store.all()
+    if let done = all.first(where: { !plan.request.isEmpty && $0.request == plan.request }) {
+      return try await read(DatasetReading(reference: done.reference))
+    }
+    var set = try planned(plan, among: all)
+    set.filters = Dataset.describe(filter, ids: ids.count, isPseudonymised: set.pseudonymised)
+    let main = try await catalogue(of: user)
+    let caller = person.isResearcher ? try await catalogue(of: user.view(for: context)) : main
+    let selection = try await DatasetSelection(
+      for: set, filter: filter, ids: ids, in: caller, main: main)
+    try main.access.requireOnline()
+    guard selection.waiting.isEmpty else {
+      let waiting = Array(selection.waiting.prefix(Self.maximumWaiting))
+      return try await call.send(DatasetsReply(waitingSeries: waiting))
+    }
+    try check(selection, for: set, needsTarget: !plan.target.isEmpty)
+    let earlier = all.filter { $0.name == set.name && $0.deletedAtMilliseconds == 0 }
+    context.audit(detail: "froze the data set \(set.reference)")
+    var reply: DatasetsReply
+    do {
+      reply = try await DatasetFreezer(store: store, view: main, earlier: earlier)
+        .freeze(selection, as: set)
+    } catch {
+      // The call may be cancelled. If this fails too, the worker deletes the rows.
+      let later = DatasetStore(at: user, .background(seconds: 600))
+      _ = await Task { [id = set.id] in try await later.discard(id) }.result
+      throw error
+    }
+    reply.sets = reply.sets.map(shown)
+    try await call.send(reply)
+  }
+
+  /// Returns the next version of a set, without its cases.
+  private func planned(_ plan: DatasetPlan, among all: [Dataset]) throws -> Dataset {
+    let name = try Dataset.name(from: plan.name)
+    guard all.count(where: { $0.deletedAtMilliseconds == 0 }) < Self.maximumSets else {
+      throw RPCError(.failedPrecondition, "a site can have \(Self.maximumSets) data sets")
+    }
+    let versions = all.filter { $0.name == name }
+    // The parts of a new version would tell who is in a set that the caller may not see.
+    guard versions.allSatisfy({ sees($0) || $0.deletedAtMilliseconds > 0 }) else {
+      throw RPCError(.alreadyExists, "a reader has taken the name '\(name)'; choose another one")
+    }
+    let last = versions.last(where: sees)
+    var set = Dataset(
+      id: Runtime.entropy.bytes(DatasetRows.idBytes), name: name,
+      version: (versions.last?.version ?? 0) + 1, author: person.node)
+    set.request = Array(plan.request.prefix(16))
+    set.target =
+      plan.target.isEmpty ? last?.target ?? Label.diagnosis : Label.key(from: plan.target)
+    set.shares = plan.shares.isEmpty ? last?.shares ?? Dataset.defaultShares : plan.shares
+    set.seed = plan.seed == 0 ? last?.seed ?? 0 : plan.seed
+    set.pseudonymised = plan.pseudonymised || person.isResearcher
+    try Dataset.check(shares: set.shares)
+    return set
+  }
+
+  private func check(_ selection: DatasetSelection, for set: Dataset, needsTarget: Bool)
+    throws(RPCError)
+  {
+    guard !selection.candidates.isEmpty else {
+      let causes = DatasetGap.allCases.filter { $0 != .withheld || !person.isResearcher }
+        .compactMap { gap in selection.gaps[gap].map { "; \($0) left out: \(gap.text)" } }
+      throw RPCError(.notFound, "the selection has no case for a data set" + causes.joined())
+    }
+    let values = Set(selection.candidates.flatMap(\.value.targets))
+    let key = set.target.shortened(toBytes: 64)
+    guard !values.isEmpty || !needsTarget else {
+      let hint = set.pseudonymised ? "; pseudonymised cases have only their diagnosis" : ""
+      throw RPCError(.invalidArgument, "no selected case has the label '\(key)'\(hint)")
+    }
+    guard values.count <= Self.maximumClasses,
+      values.reduce(0, { $0 + $1.utf8.count }) <= Self.replyBytes
+    else {
+      throw RPCError(
+        .invalidArgument, "the label '\(key)' has too many values for a target; choose another one")
+    }
+  }
+}

@@ -1,0 +1,212 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+import SiteRules
+
+/// The rows of a site's data sets at the masters (docs/formats/rows.md#data-sets).
+struct DatasetStore: Sendable {
+  private let rows: SiteRows
+  private let context: CallContext
+
+  /// The age at which unfinished work was given up. No call lasts that long.
+  private static let abandonedAfter = Duration.hours(3)
+
+  init(at user: ImageUser, _ context: CallContext) {
+    rows = SiteRows(site: user.site, keys: user.keys, master: user.master)
+    self.context = context
+  }
+
+  // MARK: Reads
+
+  private func read(_ request: ReadRowsRequest) async throws -> [PlainRow] {
+    let found = try await rows.read(request, context)
+    return try await compute(sizeBytes: found.rows.count << 13) {
+      try found.rows.map(found.cipher.open)
+    }
+  }
+
+  private func row(_ name: RowName) async throws -> PlainRow {
+    let found = try await read(ReadRowsRequest(selection: .kind(.typed), id: name.id))
+    return found.first { $0.name == name } ?? PlainRow(name)
+  }
+
+  /// Returns all versions of all sets by name and version, also deleted ones and unfinished work.
+  func all() async throws -> [Dataset] {
+    var sets: [Dataset] = []
+    var request = ReadRowsRequest(selection: .type(DatasetRows.setType))
+    while case let page = try await read(request), let last = page.last,
+      request.id.lexicographicallyPrecedes(last.name.id)
+    {
+      sets += page.compactMap { $0.value() }
+      request.id = last.name.id
+    }
+    return sets.sorted { ($0.name, $0.version) < ($1.name, $1.version) }
+  }
+
+  func set(named name: String, version: UInt32) async throws -> Dataset? {
+    try await row(DatasetRows.name(of: name, version: version)).value()
+  }
+
+  /// Calls `take` for each page of a set's cases, in the order of their numbers.
+  func forEachPage(of set: Dataset, _ take: ([DatasetCase]) async throws -> Void) async throws {
+    var after = DatasetRows.name(ofCase: 0, in: set.id).id
+    while case let page = try await cases(DatasetRowSelection(after: after), of: set),
+      let last = page.last,
+      case let next = DatasetRows.name(ofCase: last.number, in: set.id).id,
+      after.lexicographicallyPrecedes(next)
+    {
+      try await take(page)
+      after = next
+    }
+  }
+
+  func cases(_ numbers: [UInt32], of set: Dataset) async throws -> [DatasetCase] {
+    let ids = numbers.map { DatasetRows.name(ofCase: $0, in: set.id).id }
+    return try await cases(DatasetRowSelection(ids: ids), of: set)
+  }
+
+  private func cases(_ selection: DatasetRowSelection, of set: Dataset) async throws
+    -> [DatasetCase]
+  {
+    try await read(ReadRowsRequest(selection: .datasets(selection))).compactMap { row in
+      guard var one: DatasetCase = row.value(), DatasetRows.set(of: row.name.id) == set.id
+      else { return nil }
+      one.files = row.facts.keptFiles
+      return one
+    }
+  }
+
+  /// Returns how many cases of these subjects each set has, by the set's id.
+  func counts(of subjects: [[UInt8]]) async throws -> [[UInt8]: UInt32] {
+    let request = ReadRowsRequest(selection: .datasets(DatasetRowSelection(subjects: subjects)))
+    return try await rows.read(request, context).rows.reduce(into: [:]) {
+      $0[DatasetRows.set(of: $1.id), default: 0] += 1
+    }
+  }
+
+  // MARK: Changes
+
+  private func next(_ row: PlainRow) -> PlainRow {
+    row.next(by: PlainRow.Command(.edit, by: "data sets"))
+  }
+
+  private func row(_ name: RowName, with set: Dataset) async throws -> PlainRow {
+    var row = next(try await row(name))
+    row.set(set, parent: nil)
+    return row
+  }
+
+  private func mark(of id: [UInt8], since time: UInt64) async throws -> PlainRow {
+    try await row(
+      DatasetRows.name(ofCase: 0, in: id), with: Dataset(id: id, frozenAtMilliseconds: time))
+  }
+
+  /// Notes that cases with this id will follow, so that they are found if the daemon ends.
+  func begin(_ id: [UInt8]) async throws {
+    try await rows.commit([mark(of: id, since: Runtime.clock.wallMilliseconds())], context)
+  }
+
+  /// Writes cases, and returns the numbers of those that the masters have refused because a file
+  /// was removed meanwhile.
+  func write(_ cases: [DatasetCase], in id: [UInt8]) async throws -> Set<UInt32> {
+    let all = cases.map { one in
+      var value = one
+      var row = next(PlainRow(DatasetRows.name(ofCase: one.number, in: id)))
+      let files = exchange(&value.files, with: [])
+      row.set(value, parent: Subject(one.seriesID))
+      row.facts.keptFiles = files
+      return row
+    }
+    var refused: Set<UInt32> = []
+    var rest = all[...]
+    while !rest.isEmpty {
+      var room = RowLimits.commitBytes
+      let fitting = rest.prefix {
+        room -= RowCipher.maximumBytes(of: $0)
+        return room >= 0
+      }
+      let part = rest.prefix(max(1, fitting.count))
+      refused.formUnion(try await commit(part).map { cases[$0].number })
+      rest = rest.dropFirst(part.count)
+    }
+    return refused
+  }
+
+  /// Commits rows, and returns the places of those in conflict. Halving finds them.
+  private func commit(_ part: ArraySlice<PlainRow>) async throws -> [Int] {
+    do {
+      try await rows.commit(Array(part), context)
+      return []
+    } catch let refusal as RPCError where refusal.reason == .rowChanged {
+      if part.count == 1 { return [part.startIndex] }
+      let half = part.count / 2
+      return try await commit(part.prefix(half)) + commit(part.dropFirst(half))
+    }
+  }
+
+  /// Makes a set whose cases are written visible. Throws if its version is taken.
+  func finish(_ set: Dataset) async throws {
+    let name = DatasetRows.name(of: set.name, version: set.version)
+    var own = next(PlainRow(name))
+    own.set(set, parent: nil)
+    var mark = try await row(DatasetRows.name(ofCase: 0, in: set.id))
+    guard mark.value(Dataset.self)?.frozenAtMilliseconds ?? 0 > 0 else {
+      throw RPCError(.deadlineExceeded, "the freezing has taken too long, and was given up")
+    }
+    mark = next(mark)
+    mark.delete()
+    do { try await rows.commit([own, mark], context) } catch let refusal as RPCError
+      where refusal.reason == .rowChanged
+    {
+      throw RPCError(.alreadyExists, "\(set.reference) was frozen meanwhile; try again")
+    }
+  }
+
+  /// Deletes a set. Its row stays, so that its name and version never mean other data.
+  func delete(_ set: Dataset) async throws -> Dataset {
+    var deleted = set
+    deleted.deletedAtMilliseconds = Runtime.clock.wallMilliseconds()
+    let own = try await row(DatasetRows.name(of: set.name, version: set.version), with: deleted)
+    try await rows.commit([own, mark(of: set.id, since: 0)], context)
+    try await discard(set.id)
+    return deleted
+  }
+
+  /// Deletes the cases of unfinished work, and then its mark. A set that is complete has no mark.
+  func discard(_ id: [UInt8]) async throws {
+    let name = DatasetRows.name(ofCase: 0, in: id)
+    var mark = try await row(name)
+    guard let work: Dataset = mark.value() else { return }
+    if work.frozenAtMilliseconds > 0 {
+      // This commit and that of `finish` exclude each other.
+      mark = next(mark)
+      mark.set(Dataset(id: id), parent: nil)
+      try await rows.commit([mark], context)
+    }
+    let request = ReadRowsRequest(selection: .datasets(DatasetRowSelection(after: name.id)))
+    while case let page = try await rows.read(request, context).rows, !page.isEmpty {
+      let deletions = page.prefix(400).map { sealed in
+        var row = PlainRow(sealed.name)
+        row.version = sealed.version
+        row.facts = DatasetCase.rowType.facts(parent: sealed.facts?.parent ?? [], tokens: [])
+        row = next(row)
+        row.delete()
+        return row
+      }
+      _ = try await commit(deletions[...])
+    }
+    mark = next(try await row(name))
+    guard mark.version > 1 else { return }
+    mark.delete()
+    _ = try await commit([mark])
+  }
+
+  /// Deletes what daemons have left behind that ended while they froze or deleted a set.
+  func discardAbandoned() async throws {
+    let limit = (Runtime.clock.wallTime() - Self.abandonedAfter).milliseconds
+    for work in try await all() where work.version == 0 && work.frozenAtMilliseconds < limit {
+      try await discard(work.id)
+    }
+  }
+}
