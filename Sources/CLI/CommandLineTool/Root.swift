@@ -8,7 +8,7 @@ public struct SFMedIR: AsyncParsableCommand {
     abstract: "Store medical images on untrusted clouds, and find similar cases.",
     // The help must fit on one screen.
     usage: "",
-    discussion: "For servers, see 'sfmedir init', 'join', 'restore'; for training, sfmedir-learn.",
+    discussion: "Servers: 'sfmedir init', 'join', 'restore'. Training: 'dataset', sfmedir-learn.",
     version: "sfmedir \(Build.version) (\(Build.kind))",
     subcommands: [
       UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, RemoveCommand.self,
@@ -31,7 +31,7 @@ struct AdminCommand: AsyncParsableCommand {
         name: "Archive",
         subcommands: [
           StudyCommand.self, CollectionCommand.self, GrantCommand.self, PacsCommand.self,
-          ReviewCommand.self, CheckCommand.self, RestoreCommand.self,
+          ReviewCommand.self, DatasetCommand.self, CheckCommand.self, RestoreCommand.self,
         ]),
       CommandGroup(
         name: "Trust",

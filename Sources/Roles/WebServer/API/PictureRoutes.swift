@@ -68,7 +68,7 @@ struct PictureRoutes {
   /// Answers with several files, each after a line of JSON. The answer ends before a file that
   /// cannot be fetched, so that the client can ask for it again, and gets its problem.
   func originals() async throws -> HTTPResponse {
-    let parameters = try context.parameters(["id", "uncompressed"])
+    let parameters = try context.parameters(["id", "uncompressed", "frozen"])
     guard (1...Self.maximumOriginals).contains(parameters.all("id").count) else {
       throw Problem(400, "'id' must be given 1 to \(Self.maximumOriginals) times.")
     }
@@ -79,7 +79,14 @@ struct PictureRoutes {
       }
       return id
     }
-    let reader = FileStream(ids.map { ($0, converts) }, from: context.site)
+    let site =
+      switch try parameters.text("frozen") {
+      case nil: context.site
+      case "original": context.site.reading(frozen: false)
+      case "pseudonymised": context.site.reading(frozen: true)
+      default: throw Problem(400, "'frozen' must be original or pseudonymised.")
+      }
+    let reader = FileStream(ids.map { ($0, converts) }, from: site)
     try await reader.next()
     return HTTPResponse(
       type: "application/octet-stream",

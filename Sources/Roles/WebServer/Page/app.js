@@ -15,6 +15,7 @@ import {
   sentences,
   state,
 } from "/dom.js";
+import { dataset, datasets } from "/datasets.js";
 import { addAttributes } from "/filters.js";
 import { findings } from "/findings.js";
 import { followDrops } from "/drop.js";
@@ -43,6 +44,8 @@ const VIEWS = new Map(
     tokens,
     health,
     findings,
+    datasets,
+    dataset,
   }),
 );
 const FAILURES = new Map(
@@ -68,6 +71,7 @@ function setPerson(person, isNewLogin = false) {
   for (const node of document.querySelectorAll(".logged-in")) node.hidden = !person;
   const onlyResearches = `${person?.roles}` === "researcher";
   $("#to-health").hidden = onlyResearches;
+  $("#to-datasets").hidden = !session.opensFiles();
   if (isLogin) hideAlarms();
   // The view reports it if the site does not answer.
   if (isLogin && person && !onlyResearches) announceAlarms().catch(() => {});
@@ -166,7 +170,8 @@ async function route() {
   if (whole) return location.replace(link(`${view}/${whole.id}`, parameters));
   loginProblem = "";
   for (const node of document.querySelectorAll("nav a")) {
-    node.ariaCurrent = node.hash === `#${{ "": "library", list: "lists" }[view] ?? view}`;
+    const parents = { "": "library", list: "lists", dataset: "datasets" };
+    node.ariaCurrent = node.hash === `#${parents[view] ?? view}`;
   }
   const focus = document.activeElement.id;
   const { title, element, ready } = VIEWS.get(view)?.({ id, parameters, signal }) ?? {

@@ -337,6 +337,8 @@ paths:
         - {name: id, in: query, required: true, schema: {type: array, minItems: 1, maxItems: 100, items: *id},
            description: "The id of a file. Repeat it for each file."}
         - {name: uncompressed, in: query, schema: {type: boolean}, description: Decompress the pixels of DICOM.}
+        - {name: frozen, in: query, schema: {enum: [original, pseudonymised]},
+           description: "Read for a data set of this form. You then also get the removed and replaced files that a set keeps."}
       responses:
         <<: *problems
         "200":
@@ -952,6 +954,71 @@ paths:
                       note: {type: string, maxLength: 4000}
       responses: {<<: *problems, "200": *a_list}
     delete: {operationId: deleteList, summary: Delete your list, responses: *done}
+  /api/datasets:
+    get:
+      operationId: getDatasets
+      summary: All versions of the data sets, also deleted ones. Researchers get only pseudonymised sets
+      parameters:
+        - {name: within, in: query, schema: {type: array, maxItems: 1000, items: *id},
+           description: "Only the sets with cases of these patients, studies or series. Not for researchers."}
+      responses:
+        <<: *problems
+        "200":
+          description: Without their cards.
+          content:
+            application/json:
+              schema: {type: object, required: [datasets],
+                       properties: {datasets: {type: array, items: &dataset {$ref: "#/components/schemas/Dataset"}}}}
+    post:
+      operationId: freezeDataset
+      summary: Freeze the cases that match the filters, as the next version of a name
+      description: A field that is missing is that of the last version, or the default. A request may take an hour.
+      parameters:
+        [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+         *patient, *uid, *searchable, *within]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name]
+              additionalProperties: false
+              properties:
+                name: {type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$"}
+                target: {type: string, minLength: 1, maxLength: 64, description: "The label to stratify by; by default diagnosis."}
+                split: {type: string, description: "Percentages of train, validation and test; by default 70,15,15."}
+                seed: {type: integer, minimum: 0, maximum: 4294967295}
+                pseudonymised: {type: boolean, description: "A researcher's sets always are. It is not taken from the last version."}
+                cases: {type: array, minItems: 1, maxItems: 100000, items: *id, description: "Only the cases of these ids."}
+                request: {<<: *id, description: "Random digits. If you repeat the request with them, you get the same version."}
+      responses:
+        <<: *problems
+        "201": &a_dataset {description: The set with its card., content: {application/json: {schema: *dataset}}}
+  /api/datasets/{set}:
+    parameters:
+      - &path_set {name: set, in: path, required: true, schema: {type: string, minLength: 1},
+                   description: "NAME for the last version, NAME:VERSION, the id, or at least 12 digits of the digest."}
+    get:
+      operationId: getDataset
+      summary: A data set with its card
+      responses: {<<: *problems, "200": *a_dataset}
+    delete: {operationId: deleteDataset, summary: "Delete your set, given as NAME:VERSION", responses: *done}
+  /api/datasets/{set}/cases:
+    parameters: [*path_set]
+    get:
+      operationId: getDatasetCases
+      summary: The cases that are left in a data set
+      parameters:
+        - {name: number, in: query, schema: {type: array, maxItems: 1000, items: {type: integer, minimum: 0, maximum: 4294967295}},
+           description: "Only the cases with these numbers. The last line then has no card."}
+      responses:
+        <<: *problems
+        "200":
+          description: |
+            A line of JSON for each case, as `sfmedir dataset cases --json` prints it. The last line is the set, with
+            the type `dataset`; without it the answer has broken off. Fetch the files from /api/files with `frozen`.
+          content: {application/x-ndjson: {schema: {type: string}}}
   /api/tokens:
     get:
       operationId: getTokens
@@ -1276,6 +1343,57 @@ components:
             type: object
             required: [case, frame, label, note]
             properties: {case: *case, frame: {type: integer}, label: {type: string}, note: {type: string}}
+    Dataset:
+      type: object
+      description: The keys from `cases` on are the card. They describe the cases that are left.
+      required: [type, id, name, version, digest, author, own, frozen_at, frozen_cases, target, multilabel, shares, seed,
+                 pseudonymised, filters, deleted]
+      properties:
+        type: {const: dataset}
+        id: {type: string, pattern: "^[0-9a-f]{16}$"}
+        name: {type: string}
+        version: {type: integer}
+        digest: {type: string, description: "The SHA-256 to cite. It covers files, labels, persons and parts."}
+        author: {type: string}
+        own: {type: boolean, description: "You are its author."}
+        frozen_at: *time
+        frozen_cases: {type: integer}
+        target: {type: string}
+        multilabel: {type: boolean, description: "A case has several values of the target."}
+        shares: &parts {type: object, required: [train, validation, test],
+                        properties: {train: {type: integer}, validation: {type: integer}, test: {type: integer}}}
+        seed: {type: integer}
+        pseudonymised: {type: boolean}
+        filters: {type: array, items: {type: string}, description: "Without the values that may name a person."}
+        deleted: {type: boolean}
+        cases: *parts
+        persons: *parts
+        files: {type: integer}
+        slices: {type: integer}
+        classes: {type: array, items: {type: string}, description: "The target's values by their numbers; empty if none of their cases is left."}
+        dropped: {type: integer, description: "The frozen cases that are erased, withheld or held back."}
+        present_digest: {type: string, description: "It equals `digest` unless cases have dropped out."}
+        counts:
+          type: array
+          items:
+            type: object
+            required: [property, value, further_values, cases]
+            properties: {property: {enum: [label, modality, device, site, year]}, value: {type: string},
+                         further_values: {type: integer, description: "If not 0, the sum of so many rare values."}, cases: *parts}
+        left_out:
+          type: array
+          items: {type: object, required: [reason, cases, text],
+                  properties: {reason: {type: string}, cases: {type: integer}, text: {type: string}}}
+        shortcuts:
+          type: array
+          description: How well the device or the site alone predicts each value of the target for new patients.
+          items: {type: object, required: [property, value, auroc, predicts],
+                  properties: {property: {enum: [device, site]}, value: {type: string}, auroc: {type: number}, predicts: {type: boolean}}}
+        joined_persons: {type: integer, description: "Patients who share a part for a near copy or a proposed merge."}
+        moved_persons: {type: integer, description: "Patients who had another part in an earlier version."}
+        crossing_persons: {type: integer, description: "Patients who are in several parts, because they were merged since."}
+        unembedded_cases: {type: integer, description: "Cases that were compared without an embedding."}
+        warnings: {type: array, items: {type: string}}
     Token:
       type: object
       required: [id, name, roles, created_at, used_at, ends_at]

@@ -1,6 +1,7 @@
 // Selected cases, and the actions on them.
 import { pages, request, session } from "/api.js";
 import { askToRemove, changeAll } from "/changes.js";
+import { askToFreeze } from "/datasets.js";
 import { keyOf } from "/details.js";
 import { ask, button, counted, field, fill, h, reload } from "/dom.js";
 import { askToAdd, askToExport } from "/lists.js";
@@ -23,6 +24,9 @@ export class Selection {
       session.opensFiles() && [
         button("Add to a list", () => askToAdd(this.text, resolve)),
         button("Export", () => askToExport(this.text, {}, resolve)),
+        button("Freeze", () =>
+          askToFreeze(this.text, this.isAll && !this.marked.size ? filters : null, resolve),
+        ),
       ],
       mayChange && button("Remove", () => askToRemove(this.text, resolve, reload)),
     );
