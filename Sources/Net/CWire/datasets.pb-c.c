@@ -466,7 +466,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dataset_file_labels__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dataset_file_labels__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__dataset_case__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__dataset_case__field_descriptors[18] =
 {
   {
     "number",
@@ -672,6 +672,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dataset_case__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_compressed",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DatasetCase, is_compressed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__dataset_case__field_indices_by_name[] = {
   3,   /* field[3] = central */
@@ -680,6 +692,7 @@ static const unsigned sfmedir__v1__dataset_case__field_indices_by_name[] = {
   9,   /* field[9] = file_labels */
   2,   /* field[2] = files */
   11,   /* field[11] = format */
+  17,   /* field[17] = is_compressed */
   8,   /* field[8] = labels */
   12,   /* field[12] = modality */
   0,   /* field[0] = number */
@@ -695,7 +708,7 @@ static const unsigned sfmedir__v1__dataset_case__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__dataset_case__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__dataset_case__descriptor =
 {
@@ -705,7 +718,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dataset_case__descriptor =
   "Sfmedir__V1__DatasetCase",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DatasetCase),
-  17,
+  18,
   sfmedir__v1__dataset_case__field_descriptors,
   sfmedir__v1__dataset_case__field_indices_by_name,
   1,  sfmedir__v1__dataset_case__number_ranges,

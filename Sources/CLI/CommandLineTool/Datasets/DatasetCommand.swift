@@ -38,7 +38,8 @@ struct DatasetCommand: ClusterCommand {
       classes, dropped, present_digest, counts, left_out, shortcuts, joined_persons, \
       moved_persons, crossing_persons, unembedded_cases, warnings. Before it, 'cases' and 'get' \
       have a line {"type":"case"} for each case with number, id, split, person, targets, files, \
-      labels, file_labels, painting, classes, slices, format, modality, device, site, year.
+      labels, file_labels, painting, classes, slices, format, compressed, modality, device, \
+      site, year.
 
       Exit codes: 0; 1 some files were not fetched; 66 no such set, or no case selected; 77 not \
       permitted.

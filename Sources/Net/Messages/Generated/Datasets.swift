@@ -146,6 +146,7 @@ public struct DatasetCase: WireMessage, Equatable {
   public var site: String = ""
   public var year: UInt32 = 0
   public var painting: [UInt8] = []
+  public var isCompressed: Bool = false
 
   public init() {}
   public init(
@@ -153,7 +154,7 @@ public struct DatasetCase: WireMessage, Equatable {
     person: UInt32 = 0, split: DatasetSplit = DatasetSplit(rawValue: 0), targets: [String] = [],
     classes: [UInt32] = [], labels: [Label] = [], fileLabels: [DatasetFileLabels] = [],
     slices: UInt32 = 0, format: String = "", modality: String = "", device: String = "",
-    site: String = "", year: UInt32 = 0, painting: [UInt8] = []
+    site: String = "", year: UInt32 = 0, painting: [UInt8] = [], isCompressed: Bool = false
   ) {
     self.number = number
     self.seriesID = seriesID
@@ -172,6 +173,7 @@ public struct DatasetCase: WireMessage, Equatable {
     self.site = site
     self.year = year
     self.painting = painting
+    self.isCompressed = isCompressed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DatasetCase>) { sfmedir__v1__dataset_case__init(c) }
@@ -193,6 +195,7 @@ public struct DatasetCase: WireMessage, Equatable {
     try a.copy(&site, &c.site)
     try a.copy(&year, &c.year)
     try a.copy(&painting, &c.painting)
+    try a.copy(&isCompressed, &c.is_compressed)
   }
 }
 

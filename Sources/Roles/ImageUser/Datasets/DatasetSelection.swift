@@ -212,6 +212,10 @@ struct DatasetSelection: Sendable {
     value.targets = targets.sorted()
     let metadata = files[Int(value.central)].metadata ?? FileMetadata()
     value.format = metadata.format
+    let plain = [TransferSyntax.explicitLittleEndian, TransferSyntax.implicitLittleEndian]
+    value.isCompressed = files.compactMap(\.metadata?.dicom).contains {
+      !plain.contains($0.transferSyntax)
+    }
     value.modality = metadata.dicom?.modality ?? ""
     value.year = UInt32((metadata.dicom?.studyDate ?? "").prefix(4)) ?? 0
     if let setup = PictureSetup.values(of: central, labels: central.metadata?.labels ?? []) {

@@ -29,8 +29,8 @@ extension DatasetCase {
     var json: JSONObject = ["type": "case", "number": JSONValue(number)]
     let rest: JSONObject = [
       "classes": .array(classes.map { JSONValue($0) }), "slices": JSONValue(slices),
-      "format": .string(format), "modality": .string(modality), "device": .string(device),
-      "site": .string(site), "year": year == 0 ? .null : JSONValue(year),
+      "format": .string(format), "compressed": .bool(isCompressed), "modality": .string(modality),
+      "device": .string(device), "site": .string(site), "year": year == 0 ? .null : JSONValue(year),
     ]
     for member in citedJSON.members + rest.members { json.append(new: member.key, member.value) }
     return json
