@@ -118,7 +118,7 @@ struct DatasetCommand: ClusterCommand {
       let set = try await during("deleting the data set") { try await site.deleteDataset(words[0]) }
       output.emit(set.json)
       output.print(
-        "\(set.reference) is deleted; the removed files that only it has kept expire now")
+        "\(set.reference) is deleted; the removed files that only it has kept will expire")
     }
     return .success
   }
@@ -135,15 +135,15 @@ struct DatasetCommand: ClusterCommand {
   }
 
   private func list(at site: Site, _ sheet: DatasetSheet) async throws {
-    var subjects: [[UInt8]] = []
+    var subjects = try await ids(at: site)
     // The owner also knows patients who are withheld, merged, or have only removed files.
     let asksOwner = [.officer, .uploader].contains(where: site.person.roles.contains)
-    for name in try filters.filter().patients + (asksOwner ? Array(typedIDs) : []) {
+    let merged = subjects.filter { asksOwner && Subject($0)?.level == .patient }.map(\.hex)
+    for name in try filters.filter().patients + merged {
       subjects += try await during("looking up the patient") {
         try await site.patients.find(name).map(\.patientID)
       }
     }
-    if !asksOwner { subjects += try await ids(at: site) }
     let reply = try await during("listing the data sets") { try await site.datasets(of: subjects) }
     sheet.list(reply, ofSubjects: !subjects.isEmpty)
   }

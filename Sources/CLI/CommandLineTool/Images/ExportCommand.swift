@@ -89,6 +89,7 @@ struct ExportCommand: ClusterCommand {
       let retention = try await RetentionTables(at: site, of: files)
       tables?.retention = retention
       if !retention.holds.isEmpty { try await warnOfHeldCopies(at: site, output) }
+      try await warnOfDatasets(at: site, output)
       export = Export(ofSite: files)
     } else {
       apart = try await filters.remarkOnApart(at: site, output)
@@ -129,6 +130,20 @@ struct ExportCommand: ClusterCommand {
     output.remark(
       "a legal hold keeps \(Units.count(count, "removed or replaced file")) here, which the export"
         + " lacks; 'sfmedir ls --removed' lists such files")
+  }
+
+  /// Says if the site has data sets, because their ids mean nothing in another cluster.
+  private func warnOfDatasets(at site: Site, _ output: Output) async throws {
+    var count = 0
+    do { count = try await site.datasets().sets.count { $0.deletedAtMilliseconds == 0 } } catch {
+      // A daemon of level 1 knows no sets.
+      guard [.unimplemented, .permissionDenied].contains((error as? RPCError)?.code) else {
+        throw error
+      }
+    }
+    guard count > 0 else { return }
+    output.remark(
+      "the export lacks \(Units.count(count, "data set")); save each with 'sfmedir dataset get'")
   }
 
   private func findings(at site: Site, _ output: Output) async throws -> [FindingDefinition]? {
