@@ -70,6 +70,7 @@ nav:
       - docs/use/search.md
       - docs/use/findings.md
       - docs/use/research.md
+      - docs/use/datasets.md
       - Clients/python/README.md
       - docs/use/dicomweb.md
       - docs/use/patients.md
