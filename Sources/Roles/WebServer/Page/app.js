@@ -19,6 +19,7 @@ import { dataset, datasets } from "/datasets.js";
 import { addAttributes } from "/filters.js";
 import { findings } from "/findings.js";
 import { followDrops } from "/drop.js";
+import { links } from "/handover.js";
 import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
@@ -42,6 +43,7 @@ const VIEWS = new Map(
     patients,
     review,
     tokens,
+    links,
     health,
     findings,
     datasets,
