@@ -1,6 +1,9 @@
 /// A picture in which Siemens scanners lay out the slices of a volume as a square grid, row by row.
+/// Searches compare its middle tile. ``TileGrid`` has the layout for showing all slices.
 package struct Mosaic: Sendable {
   package let slices: Int
+  /// Whether the file does not state the number of its slices.
+  let isEstimated: Bool
 
   /// Images in Acquisition. A pseudonymised file states them here too.
   static let publicCount = DicomTag(0x0020, 0x1002, .is)
@@ -11,8 +14,7 @@ package struct Mosaic: Sendable {
   /// Reads the layout of a Siemens mosaic. Returns nil unless the object is a mosaic whose grid
   /// fits its size.
   package init?(_ set: DataSet) {
-    guard set.string(.imageType)?.split(separator: "\\").contains("MOSAIC") == true,
-      let rows = set.integer(.rows), let columns = set.integer(.columns)
+    guard set.isMarkedAsMosaic, let rows = set.integer(.rows), let columns = set.integer(.columns)
     else { return nil }
     let counts = [
       Self.privateCount(in: set), set.integer(Self.publicCount),
@@ -23,15 +25,13 @@ package struct Mosaic: Sendable {
     }
     guard let fitting else { return nil }
     slices = fitting
+    isEstimated = !counts.prefix(2).contains(fitting)
   }
 
   private static func side(for slices: Int) -> Int { Int(Double(slices).squareRoot().rounded(.up)) }
 
   private static func privateCount(in set: DataSet) -> Int? {
-    let block = (0x10...0xFF as ClosedRange<UInt16>).first {
-      set.string(DicomTag(0x0019, $0, .lo)) == "SIEMENS MR HEADER"
-    }
-    return block.flatMap { set.integer(DicomTag(0x0019, $0 << 8 | 0x0A, .us)) }
+    PrivateBlocks(set).numbers(.siemens, 0x0A, .us).first.flatMap { Int(exactly: $0) }
   }
 
   /// Estimates the number of slices. A tile has the size of the Acquisition Matrix, unless the

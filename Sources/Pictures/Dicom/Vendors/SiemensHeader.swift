@@ -26,6 +26,7 @@ enum SiemensHeader {
 
   /// Returns the header with the entries that may leave, or nil if it has none.
   static func cleaned(_ bytes: ArraySlice<UInt8>, _ check: TextCheck) -> [UInt8]? {
+    guard bytes.starts(with: start.prefix(4)) else { return nil }
     let kept = entries(in: bytes).filter { entry in
       entry.values.allSatisfy { isHarmless($0, in: entry, check) }
     }
@@ -56,6 +57,14 @@ enum SiemensHeader {
     return output
   }
 
+  /// Returns the numbers of the listed entries in a file's header, by their names.
+  static func numbers(in set: DataSet) -> [String: [Double]] {
+    let all = entries(in: PrivateBlocks(set).bytes(.siemensHeader, 0x10) ?? []).map {
+      ($0.name, $0.values.compactMap { Double($0) }.filter(\.isFinite))
+    }
+    return Dictionary(all) { first, _ in first }
+  }
+
   private static func isHarmless(_ value: String, in entry: Entry, _ check: TextCheck) -> Bool {
     let bytes = ArraySlice(value.utf8)
     guard bytes.count <= 64, !check.values.occur(in: bytes, as: .ds) else { return false }
@@ -71,8 +80,10 @@ enum SiemensHeader {
 
   /// Returns the listed entries that have values, up to the first defect of the header.
   private static func entries(in bytes: ArraySlice<UInt8>) -> [Entry] {
-    guard bytes.starts(with: start.prefix(4)) else { return [] }
-    var rest = bytes.dropFirst(start.count)
+    // The older format has no signature, and adds the first entry's count to each length.
+    let isOld = !bytes.starts(with: start.prefix(4))
+    var bias: Int? = isOld ? nil : 0
+    var rest = bytes.dropFirst(isOld ? 0 : start.count)
     func take(_ count: Int) -> ArraySlice<UInt8>? {
       defer { rest = rest.dropFirst(count) }
       return count <= rest.count ? rest.prefix(count) : nil
@@ -90,11 +101,13 @@ enum SiemensHeader {
         case let items = number(3, of: facts), items <= 1024
       else { return entries }
       let type = types[name]
+      let added = bias ?? items
+      bias = added
       var values: [String] = []
       for _ in 0..<items {
-        guard let length = take(16).map({ number(1, of: $0) }), let value = take(length) else {
-          return entries
-        }
+        guard let length = take(16).map({ number(isOld ? 0 : 1, of: $0) - added }), length >= 0,
+          let value = take(length)
+        else { return entries }
         rest = rest.dropFirst(-length & 3)
         if type != nil { values.append(text(value)) }
       }
