@@ -49,6 +49,36 @@ void   sfmedir__v1__frame_display__init
   static const Sfmedir__V1__FrameDisplay init_value = SFMEDIR__V1__FRAME_DISPLAY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__frame_padding__init
+                     (Sfmedir__V1__FramePadding         *message)
+{
+  static const Sfmedir__V1__FramePadding init_value = SFMEDIR__V1__FRAME_PADDING__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__frame_shutter__init
+                     (Sfmedir__V1__FrameShutter         *message)
+{
+  static const Sfmedir__V1__FrameShutter init_value = SFMEDIR__V1__FRAME_SHUTTER__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__shutter_outline__init
+                     (Sfmedir__V1__ShutterOutline         *message)
+{
+  static const Sfmedir__V1__ShutterOutline init_value = SFMEDIR__V1__SHUTTER_OUTLINE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__frame_layout__init
+                     (Sfmedir__V1__FrameLayout         *message)
+{
+  static const Sfmedir__V1__FrameLayout init_value = SFMEDIR__V1__FRAME_LAYOUT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__frame_region__init
+                     (Sfmedir__V1__FrameRegion         *message)
+{
+  static const Sfmedir__V1__FrameRegion init_value = SFMEDIR__V1__FRAME_REGION__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__slave_entry__init
                      (Sfmedir__V1__SlaveEntry         *message)
 {
@@ -507,7 +537,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__recoded_object__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__recoded_object__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__frame_display__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_display__field_descriptors[17] =
 {
   {
     "slope",
@@ -653,6 +683,66 @@ static const ProtobufCFieldDescriptor sfmedir__v1__frame_display__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "window_function",
+    105,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, window_function),
+    &sfmedir__v1__window_function__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_table_output",
+    106,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, is_table_output),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "padding",
+    107,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, padding),
+    &sfmedir__v1__frame_padding__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "shutter",
+    108,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, shutter),
+    &sfmedir__v1__frame_shutter__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "layout",
+    109,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, layout),
+    &sfmedir__v1__frame_layout__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__frame_display__field_indices_by_name[] = {
   7,   /* field[7] = down */
@@ -662,16 +752,22 @@ static const unsigned sfmedir__v1__frame_display__field_indices_by_name[] = {
   1,   /* field[1] = intercept */
   4,   /* field[4] = inverted */
   11,   /* field[11] = is_magnified */
+  13,   /* field[13] = is_table_output */
+  16,   /* field[16] = layout */
+  14,   /* field[14] = padding */
   6,   /* field[6] = right */
+  15,   /* field[15] = shutter */
   0,   /* field[0] = slope */
   9,   /* field[9] = width_micrometres */
   2,   /* field[2] = window_center */
+  12,   /* field[12] = window_function */
   3,   /* field[3] = window_width */
 };
-static const ProtobufCIntRange sfmedir__v1__frame_display__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__frame_display__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 105, 12 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor =
 {
@@ -681,11 +777,331 @@ const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor =
   "Sfmedir__V1__FrameDisplay",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FrameDisplay),
-  12,
+  17,
   sfmedir__v1__frame_display__field_descriptors,
   sfmedir__v1__frame_display__field_indices_by_name,
-  1,  sfmedir__v1__frame_display__number_ranges,
+  2,  sfmedir__v1__frame_display__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__frame_display__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_padding__field_descriptors[3] =
+{
+  {
+    "least",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FramePadding, least),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "greatest",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FramePadding, greatest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_only_at_ends",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FramePadding, is_only_at_ends),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__frame_padding__field_indices_by_name[] = {
+  1,   /* field[1] = greatest */
+  2,   /* field[2] = is_only_at_ends */
+  0,   /* field[0] = least */
+};
+static const ProtobufCIntRange sfmedir__v1__frame_padding__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__frame_padding__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FramePadding",
+  "FramePadding",
+  "Sfmedir__V1__FramePadding",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FramePadding),
+  3,
+  sfmedir__v1__frame_padding__field_descriptors,
+  sfmedir__v1__frame_padding__field_indices_by_name,
+  1,  sfmedir__v1__frame_padding__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__frame_padding__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_shutter__field_descriptors[3] =
+{
+  {
+    "outlines",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__FrameShutter, n_outlines),
+    offsetof(Sfmedir__V1__FrameShutter, outlines),
+    &sfmedir__v1__shutter_outline__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "circle",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Sfmedir__V1__FrameShutter, n_circle),
+    offsetof(Sfmedir__V1__FrameShutter, circle),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "grey",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameShutter, grey),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__frame_shutter__field_indices_by_name[] = {
+  1,   /* field[1] = circle */
+  2,   /* field[2] = grey */
+  0,   /* field[0] = outlines */
+};
+static const ProtobufCIntRange sfmedir__v1__frame_shutter__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__frame_shutter__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FrameShutter",
+  "FrameShutter",
+  "Sfmedir__V1__FrameShutter",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FrameShutter),
+  3,
+  sfmedir__v1__frame_shutter__field_descriptors,
+  sfmedir__v1__frame_shutter__field_indices_by_name,
+  1,  sfmedir__v1__frame_shutter__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__frame_shutter__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__shutter_outline__field_descriptors[1] =
+{
+  {
+    "corners",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Sfmedir__V1__ShutterOutline, n_corners),
+    offsetof(Sfmedir__V1__ShutterOutline, corners),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__shutter_outline__field_indices_by_name[] = {
+  0,   /* field[0] = corners */
+};
+static const ProtobufCIntRange sfmedir__v1__shutter_outline__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__shutter_outline__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ShutterOutline",
+  "ShutterOutline",
+  "Sfmedir__V1__ShutterOutline",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ShutterOutline),
+  1,
+  sfmedir__v1__shutter_outline__field_descriptors,
+  sfmedir__v1__shutter_outline__field_indices_by_name,
+  1,  sfmedir__v1__shutter_outline__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__shutter_outline__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_layout__field_descriptors[5] =
+{
+  {
+    "spacing_place",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameLayout, spacing_place),
+    &sfmedir__v1__spacing_place__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "regions",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__FrameLayout, n_regions),
+    offsetof(Sfmedir__V1__FrameLayout, regions),
+    &sfmedir__v1__frame_region__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mosaic_tiles",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameLayout, mosaic_tiles),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mosaic_across",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameLayout, mosaic_across),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mosaic_down",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameLayout, mosaic_down),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__frame_layout__field_indices_by_name[] = {
+  3,   /* field[3] = mosaic_across */
+  4,   /* field[4] = mosaic_down */
+  2,   /* field[2] = mosaic_tiles */
+  1,   /* field[1] = regions */
+  0,   /* field[0] = spacing_place */
+};
+static const ProtobufCIntRange sfmedir__v1__frame_layout__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__frame_layout__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FrameLayout",
+  "FrameLayout",
+  "Sfmedir__V1__FrameLayout",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FrameLayout),
+  5,
+  sfmedir__v1__frame_layout__field_descriptors,
+  sfmedir__v1__frame_layout__field_indices_by_name,
+  1,  sfmedir__v1__frame_layout__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__frame_layout__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_region__field_descriptors[3] =
+{
+  {
+    "box",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Sfmedir__V1__FrameRegion, n_box),
+    offsetof(Sfmedir__V1__FrameRegion, box),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "width_micrometres",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameRegion, width_micrometres),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "height_micrometres",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameRegion, height_micrometres),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__frame_region__field_indices_by_name[] = {
+  0,   /* field[0] = box */
+  2,   /* field[2] = height_micrometres */
+  1,   /* field[1] = width_micrometres */
+};
+static const ProtobufCIntRange sfmedir__v1__frame_region__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__frame_region__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FrameRegion",
+  "FrameRegion",
+  "Sfmedir__V1__FrameRegion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FrameRegion),
+  3,
+  sfmedir__v1__frame_region__field_descriptors,
+  sfmedir__v1__frame_region__field_indices_by_name,
+  1,  sfmedir__v1__frame_region__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__frame_region__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__slave_entry__field_descriptors[5] =
@@ -1455,6 +1871,74 @@ const ProtobufCEnumDescriptor sfmedir__v1__picture_remark__descriptor =
   sfmedir__v1__picture_remark__enum_values_by_name,
   3,
   sfmedir__v1__picture_remark__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__window_function__enum_values_by_number[4] =
+{
+  { "WINDOW_FUNCTION_UNSPECIFIED", "SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_UNSPECIFIED", 0 },
+  { "WINDOW_FUNCTION_LINEAR", "SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_LINEAR", 1 },
+  { "WINDOW_FUNCTION_LINEAR_EXACT", "SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_LINEAR_EXACT", 2 },
+  { "WINDOW_FUNCTION_SIGMOID", "SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_SIGMOID", 3 },
+};
+static const ProtobufCIntRange sfmedir__v1__window_function__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__window_function__enum_values_by_name[4] =
+{
+  { "WINDOW_FUNCTION_LINEAR", 1 },
+  { "WINDOW_FUNCTION_LINEAR_EXACT", 2 },
+  { "WINDOW_FUNCTION_SIGMOID", 3 },
+  { "WINDOW_FUNCTION_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__window_function__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.WindowFunction",
+  "WindowFunction",
+  "Sfmedir__V1__WindowFunction",
+  "sfmedir.v1",
+  4,
+  sfmedir__v1__window_function__enum_values_by_number,
+  4,
+  sfmedir__v1__window_function__enum_values_by_name,
+  1,
+  sfmedir__v1__window_function__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__spacing_place__enum_values_by_number[6] =
+{
+  { "SPACING_PLACE_UNSPECIFIED", "SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_UNSPECIFIED", 0 },
+  { "SPACING_PLACE_PATIENT", "SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_PATIENT", 1 },
+  { "SPACING_PLACE_CALIBRATED", "SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_CALIBRATED", 2 },
+  { "SPACING_PLACE_DETECTOR", "SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_DETECTOR", 3 },
+  { "SPACING_PLACE_FILM", "SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_FILM", 4 },
+  { "SPACING_PLACE_PROJECTION", "SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_PROJECTION", 5 },
+};
+static const ProtobufCIntRange sfmedir__v1__spacing_place__value_ranges[] = {
+{0, 0},{0, 6}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__spacing_place__enum_values_by_name[6] =
+{
+  { "SPACING_PLACE_CALIBRATED", 2 },
+  { "SPACING_PLACE_DETECTOR", 3 },
+  { "SPACING_PLACE_FILM", 4 },
+  { "SPACING_PLACE_PATIENT", 1 },
+  { "SPACING_PLACE_PROJECTION", 5 },
+  { "SPACING_PLACE_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__spacing_place__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SpacingPlace",
+  "SpacingPlace",
+  "Sfmedir__V1__SpacingPlace",
+  "sfmedir.v1",
+  6,
+  sfmedir__v1__spacing_place__enum_values_by_number,
+  6,
+  sfmedir__v1__spacing_place__enum_values_by_name,
+  1,
+  sfmedir__v1__spacing_place__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCEnumValue sfmedir__v1__slave_condition__enum_values_by_number[4] =

@@ -3327,7 +3327,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_query__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[11] =
 {
   {
     "id",
@@ -3437,22 +3437,49 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "window_function",
+    105,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, window_function),
+    &sfmedir__v1__window_function__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_raw",
+    106,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, is_raw),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_frame_request__field_indices_by_name[] = {
   5,   /* field[5] = as_png */
   2,   /* field[2] = frame_number */
   0,   /* field[0] = id */
+  10,   /* field[10] = is_raw */
   6,   /* field[6] = quality */
   1,   /* field[1] = query_id */
   3,   /* field[3] = side */
   7,   /* field[7] = window_center */
+  9,   /* field[9] = window_function */
   8,   /* field[8] = window_width */
   4,   /* field[4] = with_values */
 };
-static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 105, 9 },
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
 {
@@ -3462,10 +3489,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
   "Sfmedir__V1__GetFrameRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFrameRequest),
-  9,
+  11,
   sfmedir__v1__get_frame_request__field_descriptors,
   sfmedir__v1__get_frame_request__field_indices_by_name,
-  1,  sfmedir__v1__get_frame_request__number_ranges,
+  2,  sfmedir__v1__get_frame_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_frame_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

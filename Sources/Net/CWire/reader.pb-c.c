@@ -73,7 +73,7 @@ void   sfmedir__v1__pixel_reply__init
   static const Sfmedir__V1__PixelReply init_value = SFMEDIR__V1__PIXEL_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[19] =
 {
   {
     "choice",
@@ -243,6 +243,66 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "through_table",
+    105,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, through_table),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_uncovered",
+    106,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, is_uncovered),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_center",
+    107,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, window_center),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_width",
+    108,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, window_width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_function",
+    109,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, window_function),
+    &sfmedir__v1__window_function__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
@@ -252,19 +312,25 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   8,   /* field[8] = encodes_as_shown */
   1,   /* field[1] = frames */
   7,   /* field[7] = is_excerpt */
+  15,   /* field[15] = is_uncovered */
   11,   /* field[11] = keeps_ybr */
   12,   /* field[12] = pixels */
   3,   /* field[3] = preview_side */
   13,   /* field[13] = scaling */
+  14,   /* field[14] = through_table */
   9,   /* field[9] = unpack */
+  16,   /* field[16] = window_center */
+  18,   /* field[18] = window_function */
+  17,   /* field[17] = window_width */
   2,   /* field[2] = with_model */
   6,   /* field[6] = with_values */
 };
-static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 50, 13 },
-  { 0, 14 }
+  { 105, 14 },
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -274,10 +340,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  14,
+  19,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
-  2,  sfmedir__v1__reader_request__number_ranges,
+  3,  sfmedir__v1__reader_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__reader_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -17,6 +17,11 @@ typedef struct Sfmedir__V1__Coding Sfmedir__V1__Coding;
 typedef struct Sfmedir__V1__SearchablePicture Sfmedir__V1__SearchablePicture;
 typedef struct Sfmedir__V1__RecodedObject Sfmedir__V1__RecodedObject;
 typedef struct Sfmedir__V1__FrameDisplay Sfmedir__V1__FrameDisplay;
+typedef struct Sfmedir__V1__FramePadding Sfmedir__V1__FramePadding;
+typedef struct Sfmedir__V1__FrameShutter Sfmedir__V1__FrameShutter;
+typedef struct Sfmedir__V1__ShutterOutline Sfmedir__V1__ShutterOutline;
+typedef struct Sfmedir__V1__FrameLayout Sfmedir__V1__FrameLayout;
+typedef struct Sfmedir__V1__FrameRegion Sfmedir__V1__FrameRegion;
 typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
 typedef struct Sfmedir__V1__CompletionRequest Sfmedir__V1__CompletionRequest;
 typedef struct Sfmedir__V1__CompletionReply Sfmedir__V1__CompletionReply;
@@ -80,6 +85,52 @@ typedef enum _Sfmedir__V1__PictureRemark {
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_GROUPS_PENDING = 85
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PICTURE_REMARK)
 } Sfmedir__V1__PictureRemark;
+/*
+ * The way from black to white within a window (DICOM PS3.3 C.11.2.1.2 and C.11.2.1.3).
+ */
+typedef enum _Sfmedir__V1__WindowFunction {
+  SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_UNSPECIFIED = 0,
+  /*
+   * A line for whole numbers, which ends one value before the window's end.
+   */
+  SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_LINEAR = 1,
+  /*
+   * A line from one end of the window to the other.
+   */
+  SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_LINEAR_EXACT = 2,
+  /*
+   * A logistic curve.
+   */
+  SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_SIGMOID = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__WINDOW_FUNCTION)
+} Sfmedir__V1__WindowFunction;
+/*
+ * The place at which the millimetres of a frame hold (DICOM PS3.3 10.7.1).
+ */
+typedef enum _Sfmedir__V1__SpacingPlace {
+  SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_UNSPECIFIED = 0,
+  /*
+   * In the patient, as in a slice.
+   */
+  SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_PATIENT = 1,
+  /*
+   * At the one depth in the patient for which a projection was corrected.
+   */
+  SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_CALIBRATED = 2,
+  /*
+   * At the detector.
+   */
+  SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_DETECTOR = 3,
+  /*
+   * On a film that was scanned.
+   */
+  SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_FILM = 4,
+  /*
+   * In a projection that does not say whether it was corrected.
+   */
+  SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_PROJECTION = 5
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__SPACING_PLACE)
+} Sfmedir__V1__SpacingPlace;
 /*
  * An operator's decision about a slave.
  */
@@ -308,10 +359,147 @@ struct  Sfmedir__V1__FrameDisplay
    * Whether width and height are those of a projection, which magnifies the patient.
    */
   protobuf_c_boolean is_magnified;
+  /*
+   * The function of the window. Unspecified: linear exact.
+   */
+  Sfmedir__V1__WindowFunction window_function;
+  /*
+   * Whether the samples have passed the file's VOI table, and so are no measured values.
+   */
+  protobuf_c_boolean is_table_output;
+  /*
+   * The values that are black in each window. Absent: none.
+   */
+  Sfmedir__V1__FramePadding *padding;
+  /*
+   * The part of the frame that people see. Absent: all of it.
+   */
+  Sfmedir__V1__FrameShutter *shutter;
+  Sfmedir__V1__FrameLayout *layout;
 };
 #define SFMEDIR__V1__FRAME_DISPLAY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_display__descriptor) \
-    , 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
+    , 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_UNSPECIFIED, 0, NULL, NULL, NULL }
+
+
+/*
+ * The values of pixels that do not belong to the picture.
+ */
+struct  Sfmedir__V1__FramePadding
+{
+  ProtobufCMessage base;
+  /*
+   * The least value, as the bits of a float64.
+   */
+  uint64_t least;
+  /*
+   * The greatest value, as the bits of a float64.
+   */
+  uint64_t greatest;
+  /*
+   * Whether the values also occur in tissue, so that only those at the ends of a row are padding.
+   */
+  protobuf_c_boolean is_only_at_ends;
+};
+#define SFMEDIR__V1__FRAME_PADDING__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_padding__descriptor) \
+    , 0, 0, 0 }
+
+
+/*
+ * A display shutter. A place is visible if it is inside all shapes. Coordinates are the bits of
+ * float64 values, in square pixels from the frame's upper left corner.
+ */
+struct  Sfmedir__V1__FrameShutter
+{
+  ProtobufCMessage base;
+  size_t n_outlines;
+  Sfmedir__V1__ShutterOutline **outlines;
+  /*
+   * The centre's x and y, and the radius. Empty: no circle.
+   */
+  size_t n_circle;
+  uint64_t *circle;
+  /*
+   * The grey of the hidden part, from 0 to 65535.
+   */
+  uint32_t grey;
+};
+#define SFMEDIR__V1__FRAME_SHUTTER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_shutter__descriptor) \
+    , 0,NULL, 0,NULL, 0 }
+
+
+/*
+ * The rectangle or the polygon of a shutter.
+ */
+struct  Sfmedir__V1__ShutterOutline
+{
+  ProtobufCMessage base;
+  /*
+   * The corners as x, y, x, y and so on.
+   */
+  size_t n_corners;
+  uint64_t *corners;
+};
+#define SFMEDIR__V1__SHUTTER_OUTLINE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shutter_outline__descriptor) \
+    , 0,NULL }
+
+
+/*
+ * The parts of a frame, and what distances in it mean.
+ */
+struct  Sfmedir__V1__FrameLayout
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__SpacingPlace spacing_place;
+  /*
+   * The regions of an ultrasound picture. Only distances within one of them are known.
+   */
+  size_t n_regions;
+  Sfmedir__V1__FrameRegion **regions;
+  /*
+   * The number of slices in a mosaic. 0: the frame is no mosaic.
+   */
+  uint32_t mosaic_tiles;
+  /*
+   * The number of tiles in a row of the mosaic.
+   */
+  uint32_t mosaic_across;
+  /*
+   * The number of tiles in a column of the mosaic.
+   */
+  uint32_t mosaic_down;
+};
+#define SFMEDIR__V1__FRAME_LAYOUT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_layout__descriptor) \
+    , SFMEDIR__V1__SPACING_PLACE__SPACING_PLACE_UNSPECIFIED, 0,NULL, 0, 0, 0 }
+
+
+/*
+ * A part of an ultrasound picture that has a scale of its own.
+ */
+struct  Sfmedir__V1__FrameRegion
+{
+  ProtobufCMessage base;
+  /*
+   * The left and upper edge, the width and the height in square pixels, as bits of float64 values.
+   */
+  size_t n_box;
+  uint64_t *box;
+  /*
+   * The width of the region. 0: an axis is no distance.
+   */
+  uint32_t width_micrometres;
+  /*
+   * The height of the region. 0: an axis is no distance.
+   */
+  uint32_t height_micrometres;
+};
+#define SFMEDIR__V1__FRAME_REGION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_region__descriptor) \
+    , 0,NULL, 0, 0 }
 
 
 /*
@@ -579,6 +767,21 @@ void   sfmedir__v1__recoded_object__init
 /* Sfmedir__V1__FrameDisplay methods */
 void   sfmedir__v1__frame_display__init
                      (Sfmedir__V1__FrameDisplay         *message);
+/* Sfmedir__V1__FramePadding methods */
+void   sfmedir__v1__frame_padding__init
+                     (Sfmedir__V1__FramePadding         *message);
+/* Sfmedir__V1__FrameShutter methods */
+void   sfmedir__v1__frame_shutter__init
+                     (Sfmedir__V1__FrameShutter         *message);
+/* Sfmedir__V1__ShutterOutline methods */
+void   sfmedir__v1__shutter_outline__init
+                     (Sfmedir__V1__ShutterOutline         *message);
+/* Sfmedir__V1__FrameLayout methods */
+void   sfmedir__v1__frame_layout__init
+                     (Sfmedir__V1__FrameLayout         *message);
+/* Sfmedir__V1__FrameRegion methods */
+void   sfmedir__v1__frame_region__init
+                     (Sfmedir__V1__FrameRegion         *message);
 /* Sfmedir__V1__SlaveEntry methods */
 void   sfmedir__v1__slave_entry__init
                      (Sfmedir__V1__SlaveEntry         *message);
@@ -603,6 +806,8 @@ void   sfmedir__v1__mirror_year__init
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__picture_remark__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__window_function__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__spacing_place__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__slave_condition__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__empty__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__byte_range__descriptor;
@@ -611,6 +816,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__recoded_object__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__frame_padding__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__frame_shutter__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__shutter_outline__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__frame_layout__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__frame_region__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor;

@@ -1184,6 +1184,15 @@ struct  Sfmedir__V1__GetFrameRequest
    * The width of the window, as the bits of a float64. 0: use the window of the file.
    */
   uint64_t window_width;
+  /*
+   * The function of the window. Unspecified: that of the frame's own window.
+   */
+  Sfmedir__V1__WindowFunction window_function;
+  /*
+   * Whether samples stay without the file's VOI table, and a picture file without its shutter. Such
+   * a picture has the file's window.
+   */
+  protobuf_c_boolean is_raw;
   Sfmedir__V1__GetFrameRequest__PictureCase picture_case;
   union {
     ProtobufCBinaryData id;
@@ -1192,7 +1201,7 @@ struct  Sfmedir__V1__GetFrameRequest
 };
 #define SFMEDIR__V1__GET_FRAME_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_frame_request__descriptor) \
-    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_UNSPECIFIED, 0, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
 
 
 /*

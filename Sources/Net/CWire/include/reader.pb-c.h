@@ -196,10 +196,30 @@ struct  Sfmedir__V1__ReaderRequest
    * How a published encoder makes its input. Absent: the picture is fitted, and centred on black.
    */
   Sfmedir__V1__InputScaling *scaling;
+  /*
+   * Whether the values of a preview pass the VOI table, if the frame is shown through one.
+   */
+  protobuf_c_boolean through_table;
+  /*
+   * Whether the preview is the picture that the check of pixels sees, which no shutter covers.
+   */
+  protobuf_c_boolean is_uncovered;
+  /*
+   * The centre of the preview's window, as the bits of a float64.
+   */
+  uint64_t window_center;
+  /*
+   * The width of the preview's window, as the bits of a float64. 0: use the window of the file.
+   */
+  uint64_t window_width;
+  /*
+   * The function of that window. Unspecified: that of the frame's own window.
+   */
+  Sfmedir__V1__WindowFunction window_function;
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL}, 0, NULL, NULL }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL}, 0, NULL, NULL, 0, 0, 0, 0, SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_UNSPECIFIED }
 
 
 /*

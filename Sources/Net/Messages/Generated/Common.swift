@@ -142,6 +142,16 @@ public struct RecodedObject: WireMessage, Equatable {
   }
 }
 
+public struct WindowFunction: WireEnum {
+  public typealias Wire = Sfmedir__V1__WindowFunction
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = WindowFunction(rawValue: 0)
+  public static let linear = WindowFunction(rawValue: 1)
+  public static let linearExact = WindowFunction(rawValue: 2)
+  public static let sigmoid = WindowFunction(rawValue: 3)
+}
+
 public struct FrameDisplay: WireMessage, Equatable {
   public var slope: UInt64 = 0
   public var intercept: UInt64 = 0
@@ -155,13 +165,20 @@ public struct FrameDisplay: WireMessage, Equatable {
   public var widthMicrometres: UInt32 = 0
   public var heightMicrometres: UInt32 = 0
   public var isMagnified: Bool = false
+  public var windowFunction: WindowFunction = WindowFunction(rawValue: 0)
+  public var isTableOutput: Bool = false
+  public var padding: FramePadding?
+  public var shutter: FrameShutter?
+  public var layout: FrameLayout?
 
   public init() {}
   public init(
     slope: UInt64 = 0, intercept: UInt64 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0,
     inverted: Bool = false, hounsfield: Bool = false, right: String = "", down: String = "",
     frameMicroseconds: UInt32 = 0, widthMicrometres: UInt32 = 0, heightMicrometres: UInt32 = 0,
-    isMagnified: Bool = false
+    isMagnified: Bool = false, windowFunction: WindowFunction = WindowFunction(rawValue: 0),
+    isTableOutput: Bool = false, padding: FramePadding? = nil, shutter: FrameShutter? = nil,
+    layout: FrameLayout? = nil
   ) {
     self.slope = slope
     self.intercept = intercept
@@ -175,6 +192,11 @@ public struct FrameDisplay: WireMessage, Equatable {
     self.widthMicrometres = widthMicrometres
     self.heightMicrometres = heightMicrometres
     self.isMagnified = isMagnified
+    self.windowFunction = windowFunction
+    self.isTableOutput = isTableOutput
+    self.padding = padding
+    self.shutter = shutter
+    self.layout = layout
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameDisplay>) { sfmedir__v1__frame_display__init(c) }
@@ -191,6 +213,134 @@ public struct FrameDisplay: WireMessage, Equatable {
     try a.copy(&widthMicrometres, &c.width_micrometres)
     try a.copy(&heightMicrometres, &c.height_micrometres)
     try a.copy(&isMagnified, &c.is_magnified)
+    try a.copy(&windowFunction, &c.window_function)
+    try a.copy(&isTableOutput, &c.is_table_output)
+    try a.copy(&padding, &c.padding)
+    try a.copy(&shutter, &c.shutter)
+    try a.copy(&layout, &c.layout)
+  }
+}
+
+public struct FramePadding: WireMessage, Equatable {
+  public var least: UInt64 = 0
+  public var greatest: UInt64 = 0
+  public var isOnlyAtEnds: Bool = false
+
+  public init() {}
+  public init(
+    least: UInt64 = 0, greatest: UInt64 = 0, isOnlyAtEnds: Bool = false
+  ) {
+    self.least = least
+    self.greatest = greatest
+    self.isOnlyAtEnds = isOnlyAtEnds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FramePadding>) { sfmedir__v1__frame_padding__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FramePadding, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&least, &c.least)
+    try a.copy(&greatest, &c.greatest)
+    try a.copy(&isOnlyAtEnds, &c.is_only_at_ends)
+  }
+}
+
+public struct FrameShutter: WireMessage, Equatable {
+  public var outlines: [ShutterOutline] = []
+  public var circle: [UInt64] = []
+  public var grey: UInt32 = 0
+
+  public init() {}
+  public init(
+    outlines: [ShutterOutline] = [], circle: [UInt64] = [], grey: UInt32 = 0
+  ) {
+    self.outlines = outlines
+    self.circle = circle
+    self.grey = grey
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameShutter>) { sfmedir__v1__frame_shutter__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FrameShutter, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&outlines, &c.outlines, &c.n_outlines)
+    try a.copy(&circle, &c.circle, &c.n_circle)
+    try a.copy(&grey, &c.grey)
+  }
+}
+
+public struct ShutterOutline: WireMessage, Equatable {
+  public var corners: [UInt64] = []
+
+  public init() {}
+  public init(
+    corners: [UInt64] = []
+  ) {
+    self.corners = corners
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ShutterOutline>) { sfmedir__v1__shutter_outline__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ShutterOutline, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&corners, &c.corners, &c.n_corners)
+  }
+}
+
+public struct SpacingPlace: WireEnum {
+  public typealias Wire = Sfmedir__V1__SpacingPlace
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = SpacingPlace(rawValue: 0)
+  public static let patient = SpacingPlace(rawValue: 1)
+  public static let calibrated = SpacingPlace(rawValue: 2)
+  public static let detector = SpacingPlace(rawValue: 3)
+  public static let film = SpacingPlace(rawValue: 4)
+  public static let projection = SpacingPlace(rawValue: 5)
+}
+
+public struct FrameLayout: WireMessage, Equatable {
+  public var spacingPlace: SpacingPlace = SpacingPlace(rawValue: 0)
+  public var regions: [FrameRegion] = []
+  public var mosaicTiles: UInt32 = 0
+  public var mosaicAcross: UInt32 = 0
+  public var mosaicDown: UInt32 = 0
+
+  public init() {}
+  public init(
+    spacingPlace: SpacingPlace = SpacingPlace(rawValue: 0), regions: [FrameRegion] = [],
+    mosaicTiles: UInt32 = 0, mosaicAcross: UInt32 = 0, mosaicDown: UInt32 = 0
+  ) {
+    self.spacingPlace = spacingPlace
+    self.regions = regions
+    self.mosaicTiles = mosaicTiles
+    self.mosaicAcross = mosaicAcross
+    self.mosaicDown = mosaicDown
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameLayout>) { sfmedir__v1__frame_layout__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FrameLayout, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&spacingPlace, &c.spacing_place)
+    try a.copy(&regions, &c.regions, &c.n_regions)
+    try a.copy(&mosaicTiles, &c.mosaic_tiles)
+    try a.copy(&mosaicAcross, &c.mosaic_across)
+    try a.copy(&mosaicDown, &c.mosaic_down)
+  }
+}
+
+public struct FrameRegion: WireMessage, Equatable {
+  public var box: [UInt64] = []
+  public var widthMicrometres: UInt32 = 0
+  public var heightMicrometres: UInt32 = 0
+
+  public init() {}
+  public init(
+    box: [UInt64] = [], widthMicrometres: UInt32 = 0, heightMicrometres: UInt32 = 0
+  ) {
+    self.box = box
+    self.widthMicrometres = widthMicrometres
+    self.heightMicrometres = heightMicrometres
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameRegion>) { sfmedir__v1__frame_region__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FrameRegion, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&box, &c.box, &c.n_box)
+    try a.copy(&widthMicrometres, &c.width_micrometres)
+    try a.copy(&heightMicrometres, &c.height_micrometres)
   }
 }
 

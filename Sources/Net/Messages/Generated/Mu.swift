@@ -1067,11 +1067,14 @@ public struct GetFrameRequest: WireMessage, Equatable {
   public var quality: UInt32 = 0
   public var windowCenter: UInt64 = 0
   public var windowWidth: UInt64 = 0
+  public var windowFunction: WindowFunction = WindowFunction(rawValue: 0)
+  public var isRaw: Bool = false
 
   public init() {}
   public init(
     picture: Picture? = nil, frameNumber: UInt32 = 0, side: UInt32 = 0, withValues: Bool = false,
-    asPng: Bool = false, quality: UInt32 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0
+    asPng: Bool = false, quality: UInt32 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0,
+    windowFunction: WindowFunction = WindowFunction(rawValue: 0), isRaw: Bool = false
   ) {
     self.picture = picture
     self.frameNumber = frameNumber
@@ -1081,6 +1084,8 @@ public struct GetFrameRequest: WireMessage, Equatable {
     self.quality = quality
     self.windowCenter = windowCenter
     self.windowWidth = windowWidth
+    self.windowFunction = windowFunction
+    self.isRaw = isRaw
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFrameRequest>) { sfmedir__v1__get_frame_request__init(c) }
@@ -1109,6 +1114,8 @@ public struct GetFrameRequest: WireMessage, Equatable {
     try a.copy(&quality, &c.quality)
     try a.copy(&windowCenter, &c.window_center)
     try a.copy(&windowWidth, &c.window_width)
+    try a.copy(&windowFunction, &c.window_function)
+    try a.copy(&isRaw, &c.is_raw)
   }
 }
 

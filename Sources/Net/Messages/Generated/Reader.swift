@@ -29,6 +29,11 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var keepsYbr: Bool = false
   public var pixels: PixelJob?
   public var scaling: InputScaling?
+  public var throughTable: Bool = false
+  public var isUncovered: Bool = false
+  public var windowCenter: UInt64 = 0
+  public var windowWidth: UInt64 = 0
+  public var windowFunction: WindowFunction = WindowFunction(rawValue: 0)
 
   public init() {}
   public init(
@@ -36,7 +41,9 @@ public struct ReaderRequest: WireMessage, Equatable {
     previewSide: UInt32 = 0, encoderSide: UInt32 = 0, encoder: String = "",
     withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false,
     unpack: UnpackJob? = nil, digestKey: [UInt8] = [], keepsYbr: Bool = false,
-    pixels: PixelJob? = nil, scaling: InputScaling? = nil
+    pixels: PixelJob? = nil, scaling: InputScaling? = nil, throughTable: Bool = false,
+    isUncovered: Bool = false, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0,
+    windowFunction: WindowFunction = WindowFunction(rawValue: 0)
   ) {
     self.choice = choice
     self.frames = frames
@@ -52,6 +59,11 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.keepsYbr = keepsYbr
     self.pixels = pixels
     self.scaling = scaling
+    self.throughTable = throughTable
+    self.isUncovered = isUncovered
+    self.windowCenter = windowCenter
+    self.windowWidth = windowWidth
+    self.windowFunction = windowFunction
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -70,6 +82,11 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&keepsYbr, &c.keeps_ybr)
     try a.copy(&pixels, &c.pixels)
     try a.copy(&scaling, &c.scaling)
+    try a.copy(&throughTable, &c.through_table)
+    try a.copy(&isUncovered, &c.is_uncovered)
+    try a.copy(&windowCenter, &c.window_center)
+    try a.copy(&windowWidth, &c.window_width)
+    try a.copy(&windowFunction, &c.window_function)
   }
 }
 
