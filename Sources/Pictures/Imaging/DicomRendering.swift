@@ -36,29 +36,32 @@ struct DicomRendering: Sendable {
 
   /// Spacing Between Slices, or else Slice Thickness.
   var frameSpacing: Double? {
-    let attributes = FrameAttributes(set, frame: 0)
+    let attributes = DisplayAttributes(set, frame: 0)
     return [DicomTag(0x0018, 0x0088, .ds), DicomTag(0x0018, 0x0050, .ds)]
-      .compactMap { attributes.holder(of: $0).numbers($0).first.map(abs) }.first { $0 > 0 }
+      .compactMap { attributes.numbers($0).first.map(abs) }.first { $0 > 0 }
   }
 
   func frame(_ index: Int, _ decoded: DicomSamples.Decoded) throws(ImageError) -> Frame {
-    let attributes = FrameAttributes(set, frame: index)
+    let attributes = DisplayAttributes(set, frame: index)
     var frame = try frame(decoded, attributes)
-    frame.notes = attributes.notes
+    frame.attributes = attributes
     frame.view = StandardView(set, frame: index)
     frame.mayBeNoise = ["MR", "PT"].contains(set.string(.modality) ?? "")
     return frame
   }
 
-  private func frame(_ decoded: DicomSamples.Decoded, _ attributes: FrameAttributes)
+  private func frame(_ decoded: DicomSamples.Decoded, _ attributes: DisplayAttributes)
     throws(ImageError) -> Frame
   {
-    let type = attributes.holder(of: .frameType).string(.frameType)
+    let type = attributes.string(.frameType)
     let exclusion =
       exclusion ?? type.flatMap { Exclusion(imageType: $0, modality: set.string(.modality) ?? "") }
     let geometry = Geometry(pixelShape: attributes.pixelShape)
     guard samples.stored.photometric.hasPrefix("MONO") else {
-      return colors(decoded).frame(geometry, exclusion: exclusion)
+      let pixels = colors(decoded)
+      var frame = pixels.frame(geometry, exclusion: exclusion)
+      frame.colors = { pixels.unstretchedColors(geometry) }
+      return frame
     }
     var pixels = try grays(StoredValues(decoded.bytes, samples.format), attributes)
     // Not `exclusion`: it depends on descriptions, and pseudonymisation must not change a picture.
@@ -121,7 +124,7 @@ struct DicomRendering: Sendable {
     }
   }
 
-  private func grays(_ values: StoredValues, _ attributes: FrameAttributes) throws(ImageError)
+  private func grays(_ values: StoredValues, _ attributes: DisplayAttributes) throws(ImageError)
     -> GrayPixels
   {
     var pixels = GrayPixels(
@@ -143,6 +146,9 @@ struct DicomRendering: Sendable {
       pixels.isHounsfield = stated != nil && isHounsfield(unit, slope: slope, intercept: intercept)
     }
     pixels.isActivity = set.string(.modality) == "PT"
+    if pixels.isNarrow, !samples.isSigned, modalityTable == nil, !pixels.isActivity {
+      pixels.fullScale = Double(1 << samples.bitsStored - 1)
+    }
     pixels.window = attributes.window
     if let display = pixels.window?.display { pixels.displays = [display] }
     // A table that cannot be read is ignored.
@@ -150,6 +156,7 @@ struct DicomRendering: Sendable {
     if let item = attributes.holder(of: .voiTables).items(.voiTables).first,
       let table = try? LookupTable(item: item, isSigned: mayBeNegative && modalityTable == nil)
     {
+      pixels.table = table
       pixels.displays.append { Double(table[$0]) / Double(max(1, table.white)) }
     }
     if !samples.stored.isReal, let value = set.integer(.padding) {
@@ -171,94 +178,6 @@ struct DicomRendering: Sendable {
   }
 }
 
-/// The attributes of one frame. Enhanced files have them in functional groups (PS3.3 C.7.6.16).
-private struct FrameAttributes {
-  /// The macros that are searched: Pixel Value Transformation, Frame VOI LUT, Pixel Measures, Frame
-  /// Pixel Data Properties, the frame types of MR, CT, X-ray 3D and PET, and Plane Orientation.
-  private static let macros = [
-    (0x0028, 0x9145), (0x0028, 0x9132), (0x0028, 0x9110), (0x0028, 0x9443), (0x0018, 0x9226),
-    (0x0018, 0x9329), (0x0018, 0x9504), (0x0018, 0x9751), (0x0020, 0x9116),
-  ].map { (group: UInt16, element: UInt16) in DicomTag(group, element, .sq) }
-
-  /// Pixel Spacing, Imager Pixel Spacing, Nominal Scanned Pixel Spacing and Pixel Aspect Ratio.
-  /// Each has the height of a pixel first.
-  private static let spacings = [
-    (0x0028, 0x0030), (0x0018, 0x1164), (0x0018, 0x2010), (0x0028, 0x0034),
-  ].map { (group: UInt16, element: UInt16) in DicomTag(group, element, .ds) }
-
-  /// The data sets that may have an attribute, the most specific first.
-  private let sets: [DataSet]
-
-  init(_ set: DataSet, frame: Int) {
-    let groups = [set.items(.frameGroups).dropFirst(frame).first, set.items(.sharedGroups).first]
-    sets = groups.flatMap { group in Self.macros.compactMap { group?.items($0).first } } + [set]
-  }
-
-  /// The data set that has the attribute, or else the whole object.
-  func holder(of tag: DicomTag) -> DataSet {
-    sets.first { $0.bytes(tag)?.isEmpty == false || !$0.items(tag).isEmpty } ?? sets[sets.count - 1]
-  }
-
-  /// Returns the first value of a rescale attribute, or nil if it is absent or empty.
-  func number(_ tag: DicomTag) throws(ImageError) -> Double? {
-    let set = holder(of: tag)
-    if let value = set.numbers(tag).first { return value }
-    guard set.string(tag)?.hasPrefix("\\") ?? true else {
-      throw .corrupt("the rescale of the picture is not a number")
-    }
-    return nil
-  }
-
-  /// The first window. One that cannot be read is ignored.
-  var window: Window? {
-    let set = holder(of: .windowCenter)
-    guard let center = set.numbers(.windowCenter).first, let width = set.numbers(.windowWidth).first
-    else { return nil }
-    return Window(center: center, width: width, function: set.string(.windowFunction) ?? "LINEAR")
-  }
-
-  var notes: FrameNotes {
-    let image = DicomTag(0x0020, 0x0037, .ds)
-    let patient = DicomTag(0x0020, 0x0020, .cs)
-    let cosines = holder(of: image).numbers(image)
-    let time = DicomTag(0x0018, 0x1063, .ds)
-    let stated = (holder(of: patient).string(patient) ?? "").split { $0 == "\\" || $0 == " " }
-    var notes = FrameNotes(frameMilliseconds: holder(of: time).numbers(time).first ?? 0)
-    // The cosines of a radiograph may describe its detector, so its letters have priority.
-    if stated.count == 2 {
-      notes.right = String(stated[0].prefix(3))
-      notes.down = String(stated[1].prefix(3))
-    } else if cosines.count == 6 {
-      notes.right = FrameNotes.letters(cosines[..<3])
-      notes.down = FrameNotes.letters(cosines[3...])
-    }
-    addPixelSize(to: &notes)
-    return notes
-  }
-
-  private func addPixelSize(to notes: inout FrameNotes) {
-    let sizes = Self.spacings.prefix(3).map { holder(of: $0).numbers($0) }
-    guard let stated = sizes.firstIndex(where: { $0.count == 2 && $0[0] > 0 && $0[1] > 0 }) else {
-      return
-    }
-    let object = sets[sets.count - 1]
-    // A screen shot may keep the spacing of the picture that it shows at another scale.
-    if stated == 0, DicomUID.storageFamily(of: object.string(.classUID) ?? "") == 7 { return }
-    notes.pixelHeightMillimetres = sizes[stated][0]
-    notes.pixelWidthMillimetres = sizes[stated][1]
-    let isProjection = ["CR", "DX", "MG", "XA", "RF", "IO", "PX", "RG"].contains(
-      object.string(.modality) ?? "")
-    let calibration = DicomTag(0x0028, 0x0A02, .cs)
-    notes.isMagnified =
-      stated > 0 || isProjection && holder(of: calibration).string(calibration) == nil
-  }
-
-  var pixelShape: Double {
-    let pairs = Self.spacings.lazy.map { holder(of: $0).numbers($0) }
-    return pairs.first { $0.count >= 2 && $0[0] > 0 && $0[1] > 0 }.map { $0[0] / $0[1] } ?? 1
-  }
-}
-
 extension DicomTag {
   static let windowCenter = DicomTag(0x0028, 0x1050, .ds)
   static let windowWidth = DicomTag(0x0028, 0x1051, .ds)
@@ -267,7 +186,6 @@ extension DicomTag {
   fileprivate static let paddingLimit = DicomTag(0x0028, 0x0121, .us)
   fileprivate static let intercept = DicomTag(0x0028, 0x1052, .ds)
   fileprivate static let slope = DicomTag(0x0028, 0x1053, .ds)
-  fileprivate static let windowFunction = DicomTag(0x0028, 0x1056, .cs)
   fileprivate static let modalityTables = DicomTag(0x0028, 0x3000, .sq)
   fileprivate static let voiTables = DicomTag(0x0028, 0x3010, .sq)
   fileprivate static let presentationShape = DicomTag(0x2050, 0x0020, .cs)

@@ -17,9 +17,12 @@ public struct Frame: Sendable {
   /// The reason why searches must not return this frame, or nil if they may. It comes from the
   /// frame's own attributes, or from those of its file.
   public let exclusion: Exclusion?
-  public internal(set) var notes = FrameNotes()
-  /// A function that computes ``values``, or nil if they are those of ``shown``.
-  var measure: (@Sendable () -> ValueImage)?
+  /// The attributes of a DICOM frame.
+  var attributes: DisplayAttributes?
+  /// The way from measured values to greys, or nil if the pixels are ready for a screen.
+  var grays: GrayPresentation?
+  /// A function that returns the file's colours, or nil if ``shown`` has them.
+  var colors: @Sendable () -> ShownImage? = { nil }
   var view: StandardView?
   /// Whether the frame is of a modality without a fixed scale, in which noise can fill the greys.
   var mayBeNoise = false
@@ -50,17 +53,51 @@ public struct Frame: Sendable {
   /// through a fixed curve. Each access computes it.
   public var measured: GrayImage { place() }
 
-  /// The frame as people see it, with the file's colours and its window (the range of values shown
-  /// from black to white). It has the size of ``measured``. Each access computes it.
+  /// The frame with the file's colours and its window (the range of values shown from black to
+  /// white), as the encoder and the check of pixels get it. No shutter covers it. It has the size
+  /// of ``measured``. Each access computes it.
   public var shown: ShownImage { render() ?? ShownImage(measured) }
 
   /// The frame's pixel values before any window (a range of values shown from black to white)
   /// applies, such as Hounsfield units for CT. They are for a viewer that applies windows itself.
   /// Each access computes them.
-  public var values: ValueImage { measure?() ?? ValueImage(shown) }
+  public var values: ValueImage { grays?.values ?? ValueImage(colors() ?? shown) }
+
+  /// The frame's values after the file's VOI table, or nil if a window shows the frame.
+  package var tableOutput: ValueImage? { grays?.tableOutput }
+
+  /// The size of a stored pixel in square ones.
+  package var pixelScale: (x: Double, y: Double) {
+    (Double(width) / Double(storedWidth), Double(height) / Double(storedHeight))
+  }
+
+  /// What a viewer needs besides the pixels. Each access reads it from the attributes.
+  package var notes: FrameNotes {
+    attributes.map { FrameNotes($0, scale: pixelScale) } ?? FrameNotes()
+  }
+
+  /// Returns the frame as people see it (docs/reference/pictures.md). It has the size of
+  /// ``measured``.
+  ///
+  /// - Parameter window: a window that replaces the file's window or table. Colours ignore it.
+  package func presented(through window: ChosenWindow? = nil) -> ShownImage {
+    let image = grays.map { ShownImage($0.picture(through: window)) } ?? screen(through: window)
+    return notes.shutter?.apply(to: image) ?? image
+  }
+
+  private func screen(through window: ChosenWindow?) -> ShownImage {
+    let own = values
+    guard own.image.channels == 1, let display = window?.replacing(own.window).display else {
+      return own.image
+    }
+    let levels = StoredValues.codes(own.image.samples, first: 0).map {
+      GrayRange.level(fraction: display($0))
+    }
+    return ShownImage(width: width, height: height, channels: 1, bitsPerSample: 16, samples: levels)
+  }
 
   /// The frame as the picture from which the encoder computes an embedding. For CT, its three
-  /// channels show three fixed ranges of Hounsfield units; other frames are as people see them.
+  /// channels show three fixed ranges of Hounsfield units; other frames are as in ``shown``.
   /// Each access computes it.
   public var encoderImage: ShownImage { windows().map(ShownImage.init(planes:)) ?? shown }
 
@@ -68,7 +105,7 @@ public struct Frame: Sendable {
   ///
   /// - Parameters:
   ///   - measured: the grey picture as stored, before the geometry applies.
-  ///   - shown: the one or three channels as stored, or nil if people see `measured`.
+  ///   - shown: the one or three channels as stored, or nil if they equal `measured`.
   init(
     measured: GrayImage, _ geometry: Geometry, exclusion: Exclusion?,
     shown: @escaping @Sendable () -> [GrayImage]? = { nil },

@@ -1,7 +1,6 @@
 import Dicom
-import Glibc
 
-/// The measured values of a grey picture, and how they are displayed (PS3.4 N.2).
+/// The measured values of a grey picture, and the greys by which searches compare it.
 struct GrayPixels: Sendable {
   var width: Int
   var height: Int
@@ -15,6 +14,11 @@ struct GrayPixels: Sendable {
   var isActivity = false
   /// The file's first window, which is also in `displays`.
   var window: Window?
+  /// The file's first VOI table, which is also in `displays`.
+  var table: LookupTable?
+  /// The stored value that is white if neither window nor table applies. Nil if the picture's own
+  /// range applies then.
+  var fullScale: Double?
   /// The file's ways from rescaled values to grey, the preferred one first. 0 is black, 1 is white.
   var displays: [@Sendable (Double) -> Double] = []
   /// Stored values that do not belong to the picture.
@@ -30,50 +34,15 @@ struct GrayPixels: Sendable {
   func frame(_ geometry: Geometry, exclusion: Exclusion?, mayBePhotograph: Bool) -> Frame {
     let isMask =
       exclusion == nil && values.areLabels(width: width, mayBePhotograph: mayBePhotograph)
-    var frame = displayedFrame(geometry, exclusion: isMask ? .mask : exclusion)
-    frame.measure = { valueImage(geometry) }
+    let range = isHounsfield ? nil : range()
+    var frame = displayedFrame(geometry, in: range, exclusion: isMask ? .mask : exclusion)
+    frame.grays = GrayPresentation(self, geometry, range: range ?? Hounsfield.range)
     return frame
   }
 
-  private func valueImage(_ geometry: Geometry) -> ValueImage {
-    let extremes = values.extremes
-    let least = extremes.lowerBound
-    let span = extremes.upperBound - extremes.lowerBound
-    // The stored value of one step of the samples.
-    var step = 1.0
-    if case .reals = values, span > 0 { step = span / 65_535 }
-    let samples = values.map { stored in
-      let sample = hasModalityTable ? rescale(stored) : (stored - least) / step
-      return sample.isNaN ? 0 : UInt16(min(max(sample + 0.5, 0), 65_535))
-    }
-    var result = ValueImage(ShownImage(geometry.upright(image(samples))))
-    if !hasModalityTable {
-      result.intercept = rescale(least)
-      result.slope = span > 0 ? (rescale(least + span) - result.intercept) / span * step : 1
-    }
-    result.isInverted = isInverted
-    result.isHounsfield = isHounsfield
-    let range = isHounsfield ? GrayRange(black: -1000, white: 3000) : range()
-    let stated = window.flatMap { $0.display.map { Self.shows(range, $0) } == true ? $0 : nil }
-    let chosen = stated ?? (isHounsfield ? Hounsfield.windows[1] : nearestWindow(in: range))
-    result.window = (chosen.center, chosen.width > 0 ? chosen.width : 1)
-    return result
-  }
-
-  /// The part of the range in which the file's table changes, or else all of it.
-  private func nearestWindow(in range: GrayRange) -> Window {
-    var values = (0...256).map { range.black + (range.white - range.black) * Double($0) / 256 }
-    if let display = display(for: range) {
-      let changing = values.filter { (0.02...0.98).contains(display($0)) }
-      if changing.count > 1 { values = changing }
-    }
-    let first = values[0]
-    let last = values[values.count - 1]
-    return Window(center: (first + last) / 2, width: abs(last - first))
-  }
-
-  private func displayedFrame(_ geometry: Geometry, exclusion: Exclusion?) -> Frame {
-    let range = isHounsfield ? nil : range()
+  private func displayedFrame(_ geometry: Geometry, in range: GrayRange?, exclusion: Exclusion?)
+    -> Frame
+  {
     @Sendable func greys(of pixels: GrayPixels) -> GrayImage {
       range.map(pixels.displayed) ?? pixels.hounsfield(through: Hounsfield.fraction)
     }
@@ -86,7 +55,7 @@ struct GrayPixels: Sendable {
     let exclusion = isEmpty ? .blank : exclusion
     guard isHounsfield else { return Frame(measured, geometry, exclusion: exclusion) }
     return Frame(measured, geometry, exclusion: exclusion) {
-      display(for: GrayRange(black: -1000, white: 3000)).map { display in
+      display(for: Hounsfield.range).map { display in
         [hounsfield { isInverted ? 1 - display($0) : display($0) }]
       }
     } windows: {
@@ -118,7 +87,13 @@ struct GrayPixels: Sendable {
   private func hounsfield(through fraction: (Double) -> Double) -> GrayImage {
     var samples = values.map { GrayRange.level(fraction: fraction(rescale($0))) }
     // The padding value may also occur in tissue, so only padding at the ends of a row counts.
-    guard let padding else { return image(samples) }
+    if let padding { clearEndsOfRows(&samples, where: padding.contains) }
+    return image(samples)
+  }
+
+  /// Blackens the pixels at both ends of each row, as far as their stored values are padding.
+  @inline(__always)
+  func clearEndsOfRows(_ samples: inout [UInt16], where isPadding: (Double) -> Bool) {
     @inline(__always) func clear(where isPadding: (Int) -> Bool) {
       samples.withUnsafeMutableBufferPointer { samples in
         for start in stride(from: 0, to: samples.count, by: width) {
@@ -132,10 +107,9 @@ struct GrayPixels: Sendable {
       }
     }
     switch values {
-    case .codes(let codes, let first): clear { padding.contains(Double(Int(codes[$0]) + first)) }
-    case .reals(let reals): clear { padding.contains(Double(reals[$0])) }
+    case .codes(let codes, let first): clear { isPadding(Double(Int(codes[$0]) + first)) }
+    case .reals(let reals): clear { isPadding(Double(reals[$0])) }
     }
-    return image(samples)
   }
 
   private func displayed(in range: GrayRange) -> GrayImage {
@@ -175,18 +149,21 @@ struct GrayPixels: Sendable {
     displays.first { Self.shows(range, $0) }
   }
 
-  private static func shows(_ range: GrayRange, _ display: (Double) -> Double) -> Bool {
+  static func shows(_ range: GrayRange, _ display: (Double) -> Double) -> Bool {
     func level(_ value: Double) -> Double { min(max(display(value), 0), 1) }
     return range.black == range.white || abs(level(range.white) - level(range.black)) >= 1 / 16
   }
 
-  private func image(_ samples: [UInt16]) -> GrayImage {
+  func image(_ samples: [UInt16]) -> GrayImage {
     GrayImage(width: width, height: height, bitsPerSample: 16, samples: samples)
   }
 }
 
 /// The scale of CT: air is -1000, and water is 0.
 enum Hounsfield {
+  /// The values from air to dense bone.
+  static let range = GrayRange(black: -1000, white: 3000)
+
   /// The grey up to which pixels are air.
   static let airLevel = GrayRange.level(fraction: fraction(-850))
 
@@ -208,25 +185,5 @@ enum Hounsfield {
     let air = count(-1050 ... -750)
     return 50 * air > values.count && 100 * count(-200...200) > values.count
       && air > 3 * max(count(-1400 ... -1100), count(750...1050))
-  }
-}
-
-/// The range of displayed values (PS3.3 C.11.2.1).
-struct Window: Sendable {
-  var center: Double
-  var width: Double
-  /// The VOI LUT Function.
-  var function = "LINEAR_EXACT"
-
-  /// The function from values to grey, or nil if the window has no width.
-  var display: (@Sendable (Double) -> Double)? {
-    guard width > 0 else { return nil }
-    switch function {
-    case "SIGMOID": return { 1 / (1 + exp(-4 * ($0 - center) / width)) }
-    case "LINEAR_EXACT": return { ($0 - center) / width + 0.5 }
-    case _ where width < 1: return nil
-    case _ where width == 1: return { $0 <= center - 0.5 ? 0 : 1 }
-    default: return { ($0 - (center - 0.5)) / (width - 1) + 0.5 }
-    }
   }
 }

@@ -8,6 +8,11 @@ struct LookupTable: Sendable {
   private let entries: [UInt16]
   /// The largest entry. Some descriptors specify more bits than the entries use.
   let white: UInt16
+  /// The end of the table's output range, which people see as white (PS3.3 C.11.2.1.1).
+  let fullScale: Double
+
+  /// The function from values to grey: 0 is black, and 1 is white.
+  var display: @Sendable (Double) -> Double { { Double(self[$0]) / fullScale } }
 
   /// Reads the table in an item of a Modality or VOI LUT Sequence.
   /// - Parameter isSigned: the values that the table maps may be negative.
@@ -42,6 +47,10 @@ struct LookupTable: Sendable {
     entries = isSegmented ? try Self.expand(words[...], count: count) : words
     guard entries.count >= count else { throw .corrupt("a lookup table is too short") }
     white = entries.max() ?? 0
+    // A descriptor is false if entries exceed it, or if all would be nearly black.
+    let used = max(1, UInt16.bitWidth - white.leadingZeroBitCount)
+    fullScale = Double(
+      1 << ((used...min(16, used + 3)).contains(numbers[2]) ? numbers[2] : used) - 1)
   }
 
   /// Expands the discrete and linear segments of a palette (PS3.3 C.7.9.2).

@@ -161,7 +161,7 @@ struct NiftiFile: FrameSource {
       center: (header.black + header.white) / 2, width: header.white - header.black)
     var frame = GrayPixels(
       width: width, height: height, values: StoredValues(bytes, format),
-      rescale: { $0 * slope + intercept }, isHounsfield: isHounsfield,
+      rescale: { $0 * slope + intercept }, isHounsfield: isHounsfield, window: window,
       displays: window.display.map { [$0] } ?? [], isNarrow: format.bytes == 1
     ).frame(geometry, exclusion: exclusion, mayBePhotograph: false)
     frame.isTakenForCT = isHounsfield

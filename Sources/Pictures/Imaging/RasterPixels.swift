@@ -44,6 +44,17 @@ struct RasterPixels: Sendable {
     }
   }
 
+  /// Returns red, green and blue as they are, if the frame has stretched them, or else nil.
+  func unstretchedColors(_ geometry: Geometry) -> ShownImage? {
+    guard bits == 16 else { return nil }
+    var luma = self
+    luma.samples = ShownImage.luma(of: samples)
+    guard case .stretched = luma.scale() else { return nil }
+    let stored = ShownImage(
+      width: width, height: height, channels: 3, bitsPerSample: bits, samples: samples)
+    return ShownImage(planes: stored.planes.map(geometry.apply))
+  }
+
   private enum Scale {
     case unchanged
     /// An 8-bit picture that is stored with 16 bits: its values are repeated or shifted.

@@ -3,7 +3,7 @@ import Dicom
 /// The part of a picture that its display shutter leaves visible (PS3.3 C.7.6.11).
 struct Shutter: Sendable {
   /// A visible area. Its coordinates count stored pixels from 1.
-  private enum Shape {
+  enum Shape {
     case rectangle(left: Double, right: Double, top: Double, bottom: Double)
     case circle(x: Double, y: Double, radius: Double)
     case polygon([(x: Double, y: Double)])
@@ -28,22 +28,26 @@ struct Shutter: Sendable {
     }
   }
 
-  private var shapes: [Shape] = []
+  private(set) var shapes: [Shape] = []
+  /// The Shutter Presentation Value, which people see in the hidden part.
+  let grey: UInt16
   private let columns: Double
   private let rows: Double
 
-  private static let maximumCorners = 64
+  static let shapeTag = DicomTag(0x0018, 0x1600, .cs)
 
-  /// Reads an object's shutter. Returns nil if it has no usable one.
-  init?(_ set: DataSet) {
-    guard let names = set.string(DicomTag(0x0018, 0x1600, .cs)) else { return nil }
+  /// Reads the shutter in `set`, which is `object` or an item in it. Returns nil if it has no
+  /// usable one.
+  init?(_ set: DataSet, of object: DataSet) {
+    guard let names = set.string(Self.shapeTag) else { return nil }
+    grey = UInt16(clamping: set.integer(DicomTag(0x0018, 0x1622, .us)) ?? 0)
     func numbers(_ elements: UInt16...) -> [Double] {
       elements.flatMap {
-        set.numbers(DicomTag(0x0018, $0, .is), limit: 2 * Self.maximumCorners + 1)
+        set.numbers(DicomTag(0x0018, $0, .is), limit: 2 * DisplayShutter.maximumCorners + 1)
       }
     }
-    columns = Double(set.integer(.columns) ?? 0)
-    rows = Double(set.integer(.rows) ?? 0)
+    columns = Double(object.integer(.columns) ?? 0)
+    rows = Double(object.integer(.rows) ?? 0)
     let edges = numbers(0x1602, 0x1604, 0x1606, 0x1608)
     if names.contains("RECTANGULAR"), edges.count == 4 {
       shapes.append(.rectangle(left: edges[0], right: edges[1], top: edges[2], bottom: edges[3]))
@@ -64,7 +68,7 @@ struct Shutter: Sendable {
     }
   }
 
-  /// Blackens the hidden part, unless almost nothing would remain.
+  /// Blackens the hidden part for searches, unless almost nothing would remain.
   ///
   /// - Parameter image: the stored picture, which may be stretched.
   func apply(to image: GrayImage) -> GrayImage {

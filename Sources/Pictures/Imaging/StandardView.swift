@@ -10,7 +10,7 @@ struct StandardView: Sendable {
 
   /// Reads the changes that a frame needs. Returns nil if it needs none.
   init?(_ set: DataSet, frame: Int) {
-    shutter = Shutter(set)
+    shutter = Shutter(set, of: set)
     mosaic = Mosaic(set)
     orientation = SliceAxes(of: set, frame: frame).map(Self.orientation) ?? 1
     if shutter == nil, mosaic == nil, orientation == 1 { return nil }

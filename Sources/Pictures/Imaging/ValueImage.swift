@@ -9,46 +9,25 @@ public struct ValueImage: Sendable {
   public internal(set) var intercept = 0.0
   /// The range of values that a viewer shows first: the file's own window, or one that suits the
   /// values.
-  public internal(set) var window: (center: Double, width: Double)
+  package internal(set) var window: Window
   /// Whether the smallest value is shown as white.
   public internal(set) var isInverted = false
   public internal(set) var isHounsfield = false
+  /// Whether the samples have passed the file's VOI table, and so are no measured values.
+  package internal(set) var isTableOutput = false
+  package internal(set) var padding: Padding?
 
   /// A picture that is ready for a screen.
   init(_ image: ShownImage) {
     let white = Double(1 << image.bitsPerSample - 1)
     self.image = image
-    window = (white / 2, white)
+    window = Window(center: (white + 1) / 2, width: white + 1, function: .linear)
   }
 }
 
-/// The facts that a viewer shows around a frame: the directions in the patient, the size of a pixel
-/// and the frame time.
-public struct FrameNotes: Sendable, Equatable {
-  /// The direction in the patient towards the frame's right edge, such as "L" (PS3.3 C.7.6.1.1.1).
-  /// The letters L, R, A, P, H and F mean left, right, anterior, posterior, head and foot. Empty if
-  /// it is not known.
-  public internal(set) var right = ""
-  /// The direction in the patient towards the frame's lower edge, in the letters of ``right``, such
-  /// as "PF" for mainly posterior and partly towards the feet. Empty if it is not known.
-  public internal(set) var down = ""
-  /// The time between the frames of a film (a cine loop); 0 if it is not known.
-  public internal(set) var frameMilliseconds = 0.0
-  /// The physical width of one pixel as the file stores it, before pixels are made square; 0 if it
-  /// is not known.
-  public internal(set) var pixelWidthMillimetres = 0.0
-  public internal(set) var pixelHeightMillimetres = 0.0
-  /// Whether the pixel size is that of a projection, such as a radiograph, without a calibration.
-  /// Lengths that are measured in the frame are then larger than in the patient (DICOM PS3.3
-  /// 10.7.1).
-  public internal(set) var isMagnified = false
-
-  /// Returns the letters that name a direction in the patient.
-  ///
-  /// - Parameter cosines: the cosines of the direction with the patient's x, y and z axes.
-  static func letters(_ cosines: ArraySlice<Double>) -> String {
-    // A second letter marks a tilt of more than 15 degrees.
-    zip(cosines, [("L", "R"), ("P", "A"), ("H", "F")]).filter { abs($0.0) > 0.26 }
-      .sorted { abs($0.0) > abs($1.0) }.map { $0.0 > 0 ? $0.1.0 : $0.1.1 }.joined()
-  }
+/// The values of pixels that do not belong to the picture. They are black in each window.
+package struct Padding: Sendable, Equatable {
+  package let values: ClosedRange<Double>
+  /// Whether the values also occur in tissue, so that only those at the ends of a row are padding.
+  package let isOnlyAtEnds: Bool
 }

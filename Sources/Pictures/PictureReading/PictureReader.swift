@@ -193,11 +193,11 @@ private struct Answer {
       }
     }
     if request.previewSide > 0, reply.frames.isEmpty {
-      let values = request.withValues ? decoded.values : nil
-      let shown = (values?.image ?? decoded.shown).limited(to: Int(request.previewSide))
+      let made = FramePreview(of: decoded, for: request)
+      let shown = made.image
       reply.preview = ReaderPreview(
         width: UInt32(shown.width), height: UInt32(shown.height), isColour: shown.channels > 1,
-        isDeep: shown.bitsPerSample > 8, display: FrameDisplay(values, of: decoded))
+        isDeep: shown.bitsPerSample > 8, display: made.display)
       preview = shown.samples.withUnsafeBytes { Array($0) }
     }
     reply.frames.append(frame)
@@ -208,28 +208,6 @@ private struct Answer {
     frame.canvas = fitted.canvas.samples.map { UInt8(truncatingIfNeeded: $0) }
     frame.isNearlyConstant = fitted.isNearlyConstant
     frame.outputs = model.outputs(of: image, canvas: fitted.canvas).map(\.bitPattern)
-  }
-}
-
-extension FrameDisplay {
-  fileprivate init(_ values: ValueImage?, of frame: Frame) {
-    let notes = frame.notes
-    self.init(
-      right: notes.right, down: notes.down,
-      frameMicroseconds: UInt32(exactly: (1000 * notes.frameMilliseconds).rounded()) ?? 0)
-    func micrometres(_ pixel: Double, _ count: Int) -> UInt32 {
-      UInt32(exactly: (1000 * pixel * Double(count)).rounded()) ?? 0
-    }
-    widthMicrometres = micrometres(notes.pixelWidthMillimetres, frame.storedWidth)
-    heightMicrometres = micrometres(notes.pixelHeightMillimetres, frame.storedHeight)
-    isMagnified = notes.isMagnified
-    guard let values else { return }
-    slope = values.slope.bitPattern
-    intercept = values.intercept.bitPattern
-    windowCenter = values.window.center.bitPattern
-    windowWidth = values.window.width.bitPattern
-    inverted = values.isInverted
-    hounsfield = values.isHounsfield
   }
 }
 

@@ -38,6 +38,19 @@ public struct ReadJob: Sendable {
     }
   }
 
+  /// Creates a job whose preview is the frame that a viewer has asked for.
+  public init(_ wanted: GetFrameRequest) {
+    self.init(
+      wanted.frameNumber == 0 ? .middle : .listed,
+      frames: wanted.frameNumber == 0 ? [] : [wanted.frameNumber - 1],
+      previewSide: Int(wanted.side), withValues: wanted.withValues)
+    request.throughTable = !wanted.isRaw
+    request.isUncovered = wanted.isRaw
+    request.windowCenter = wanted.windowCenter
+    request.windowWidth = wanted.windowWidth
+    request.windowFunction = wanted.windowFunction
+  }
+
   /// Creates a job that returns the decompressed samples (pixel values) of DICOM frames.
   ///
   /// - Parameters:

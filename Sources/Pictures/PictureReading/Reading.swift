@@ -156,23 +156,6 @@ public struct Reading: Sendable {
   }
 }
 
-extension FrameDisplay {
-  /// A copy without the parts that no viewer can use.
-  fileprivate var checked: FrameDisplay {
-    var result = self
-    let numbers = [slope, intercept, windowCenter, windowWidth].map(Double.init(bitPattern:))
-    if !numbers.allSatisfy(\.isFinite) {
-      result = FrameDisplay(
-        slope: 1.0.bitPattern, windowCenter: 32_768.0.bitPattern, windowWidth: 65_536.0.bitPattern)
-    }
-    if [right, down].contains(where: { $0.utf8.count > 3 || !$0.allSatisfy("APRLHF".contains) }) {
-      result.right = ""
-      result.down = ""
-    }
-    return result
-  }
-}
-
 /// The error that a file's pictures cannot be read. Another attempt would end in the same way.
 public enum Unreadable: Error, Equatable, Sendable, CustomStringConvertible {
   case noPicture(String)

@@ -61,10 +61,10 @@ struct FrameService {
     let cache = user.cache
 
     func name(in object: ObjectID) -> CacheFolder.Name {
-      .init(
-        object: object, file: id,
-        part:
-          "\(request.frameNumber)-\(request.side)-\(request.asPng ? "png" : "\(request.quality)")")
+      let look = request.isRaw ? "raw" : "shown"
+      let format = request.asPng ? "png" : "\(request.quality)"
+      return .init(
+        object: object, file: id, part: "\(request.frameNumber)-\(request.side)-\(format)-\(look)")
     }
     if isThumbnail, let object = cache.folder.object(of: id), cache.folder.has(name(in: object)),
       case let file = try await access.fetch(id, withContent: false),
@@ -98,11 +98,7 @@ struct FrameService {
   ) async throws -> Frame {
     let place = try await user.decoding.enter(for: context.caller)
     defer { place.leave() }
-    let reading = try await read(
-      ReadJob(
-        request.frameNumber == 0 ? .middle : .listed,
-        frames: request.frameNumber == 0 ? [] : [request.frameNumber - 1],
-        previewSide: Int(request.side), withValues: request.withValues || request.windowWidth != 0))
+    let reading = try await read(ReadJob(request))
     if request.frameNumber > reading.frameCount, reading.frameCount > 0 {
       throw RPCError(.noSuchFrame, "the file has no frame \(request.frameNumber)")
     }
@@ -113,7 +109,7 @@ struct FrameService {
       sizeBytes: 4 * image.samples.count, for: context.caller)
     place.leave()
     let bytes = try await compute {
-      guard request.withValues else { return Self.file(of: image, reading.display, request) }
+      guard request.withValues else { return Self.file(of: image, request) }
       return image.bitsPerSample == 8
         ? image.eightBitSamples : image.samples.withUnsafeBytes { [UInt8]($0) }
     }
@@ -126,23 +122,7 @@ struct FrameService {
     return Frame(header: header, bytes: bytes, memory: memory)
   }
 
-  private static func file(
-    of picture: ShownImage, _ display: FrameDisplay, _ request: GetFrameRequest
-  ) -> [UInt8] {
-    var image = picture
-    if request.windowWidth != 0, image.channels == 1 {
-      let slope = Double(bitPattern: display.slope)
-      let intercept = Double(bitPattern: display.intercept)
-      let center = Double(bitPattern: request.windowCenter)
-      let width = Double(bitPattern: request.windowWidth)
-      let samples = image.samples.map { sample in
-        let share = (Double(sample) * slope + intercept - center) / width + 0.5
-        let level = UInt16(share > 0 ? min(share, 1) * 255 + 0.5 : 0)
-        return display.inverted ? 255 - level : level
-      }
-      image = ShownImage(
-        width: image.width, height: image.height, channels: 1, bitsPerSample: 8, samples: samples)
-    }
+  private static func file(of image: ShownImage, _ request: GetFrameRequest) -> [UInt8] {
     guard request.asPng else {
       let quality = request.quality == 0 ? jpegQuality : min(100, Int(request.quality))
       return JpegEncoder.encode(image, quality: quality)
@@ -155,7 +135,6 @@ struct FrameService {
         width: image.width, height: image.height, bitsPerSample: 8,
         samples: image.eightBitSamples.map(UInt16.init)))
   }
-
 }
 
 private struct Frame: Sendable {

@@ -19,7 +19,8 @@ enum PictureFuzz {
       precondition(
         (shown.width, shown.height) == (measured.width, measured.height),
         "shown: \(shown.width) x \(shown.height), measured: \(measured.width) x \(measured.height)")
-      _ = (frame.values, frame.encoderImage.fitted(side: 8))
+      precondition(frame.presented().width == shown.width, "presented in another width")
+      _ = (frame.notes, frame.tableOutput, frame.values, frame.encoderImage.fitted(side: 8))
       isDecoded = true
     }
     return isDecoded

@@ -70,7 +70,7 @@ import Testing
       let found = try #require(try await fixture.cases(like: scan(index, patient: 1)).first)
       let number = found.result.frameNumber
       try #require(number >= 1)
-      #expect(found.picture == (try PictureFile(set.file()).frame(Int(number) - 1).shown))
+      #expect(found.picture == (try PictureFile(set.file()).frame(Int(number) - 1).presented()))
       shown.insert(number)
     }
     #expect(shown != [2])

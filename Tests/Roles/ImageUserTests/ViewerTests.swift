@@ -104,6 +104,28 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func aReviewerSeesBehindTheShutterThatThumbnailsHave() async throws {
+    let fixture = try UserFixture()
+    let file = try scan(
+      1, patient: 1,
+      [
+        DicomTag(0x0018, 0x1600, .cs): "CIRCULAR", DicomTag(0x0018, 0x1610, .is): "10\\10",
+        DicomTag(0x0018, 0x1612, .is): "9",
+      ])
+    let id = try await fixture.store(file).bytes
+    // The second round comes from the cache.
+    for isRaw in [false, true, false, true] {
+      let call = try await fixture.client.open(ImageUserMethods.getFrame, fixture.options)
+      try await call.sendLast(
+        GetFrameRequest(picture: .id(id), side: 256, asPng: true, isRaw: isRaw))
+      let header = try #require(try await call.receiveMessage())
+      let png = try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 20)
+      let lowerHalf = try ImageDecoder.decode(png).image.samples.suffix(32 * 64)
+      #expect(lowerHalf.contains { $0 > 0 } == isRaw)
+    }
+    await fixture.stop()
+  }
+
   @Test func withheldPatientsAndTheQuerysOwnAreLeftOut() async throws {
     let fixture = try UserFixture()
     var ids: [FileID] = []

@@ -19,17 +19,18 @@ struct PictureRoutes {
   ///   - kept: the id is that of a kept query.
   ///   - values: sends samples instead of a JPEG file.
   func frame(kept: Bool, values: Bool) async throws -> HTTPResponse {
-    let parameters = try context.parameters(["frame", "size", "window"])
+    let parameters = try context.parameters(["frame", "size", "window", "raw"])
     var request = GetFrameRequest(
       picture: kept ? .queryID(try context.id(bytes: 8)) : .id(try context.id()),
       frameNumber: UInt32(try parameters.number("frame", in: 1...1_000_000) ?? 0),
       side: UInt32(try parameters.number("size", in: 16...4096) ?? (values ? 4096 : 256)),
-      withValues: values)
+      withValues: values, isRaw: try parameters.flag("raw"))
     if let parts = try parameters.text("window")?.split(separator: ",") {
       let numbers = parts.compactMap { Double($0) }.filter(\.isFinite)
       guard parts.count == 2, numbers.count == 2, numbers[1] > 0 else {
         throw Problem(400, "'window' must be center,width.")
       }
+      guard !request.isRaw else { throw Problem(400, "'raw' and 'window' exclude each other.") }
       request.windowCenter = numbers[0].bitPattern
       request.windowWidth = numbers[1].bitPattern
     }
@@ -44,7 +45,7 @@ struct PictureRoutes {
           try await call.relay(count: header.sizeBytes, to: $0)
         })
     }
-    response.fields["Frame"] = Self.json(of: header, withValues: values).line
+    response.fields["Frame"] = FrameHeader.json(of: header, withValues: values).line
     return response
   }
 
@@ -95,30 +96,5 @@ struct PictureRoutes {
         }
         await reader.finish()
       })
-  }
-
-  private static func json(of header: FrameReply, withValues: Bool) -> JSONObject {
-    let display = header.display ?? FrameDisplay()
-    var json: JSONObject = [
-      "width": JSONValue(header.width), "height": JSONValue(header.height),
-      "channels": JSONValue(header.channels), "bits": JSONValue(header.bits),
-      "display_width": JSONValue(header.displayWidth),
-      "display_height": JSONValue(header.displayHeight),
-      "frame": JSONValue(header.frameNumber), "frames": JSONValue(header.frames),
-      "right": .string(display.right), "down": .string(display.down),
-      "frame_milliseconds": .number(Double(display.frameMicroseconds) / 1000),
-      "width_millimetres": .number(Double(display.widthMicrometres) / 1000),
-      "height_millimetres": .number(Double(display.heightMicrometres) / 1000),
-      "magnified": .bool(display.isMagnified),
-    ]
-    guard withValues else { return json }
-    let numbers = [
-      ("slope", display.slope), ("intercept", display.intercept),
-      ("window_center", display.windowCenter), ("window_width", display.windowWidth),
-    ]
-    for (key, bits) in numbers { json[key] = .number(Double(bitPattern: bits)) }
-    json["inverted"] = .bool(display.inverted)
-    json["unit"] = display.hounsfield ? "HU" : ""
-    return json
   }
 }

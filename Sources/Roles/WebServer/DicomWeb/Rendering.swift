@@ -36,8 +36,14 @@ struct Rendering {
     if let parts = try parameters.text("window")?.split(separator: ",") {
       guard case let numbers = parts.prefix(2).compactMap({ Double($0) }), numbers.count == 2,
         numbers.allSatisfy(\.isFinite), numbers[1] > 0,
-        [[], ["linear"], ["linear-exact"]].contains(parts.dropFirst(2))
-      else { throw Problem(400, "'window' must be like 40,400,linear.") }
+        let function = FrameHeader.functions[
+          parts.count == 2 ? "linear" : parts.dropFirst(2).joined(separator: ",")]
+      else {
+        throw Problem(
+          400, "'window' must be like 40,400,linear.",
+          advice: "The function is linear, linear-exact or sigmoid.")
+      }
+      request.windowFunction = function
       request.windowCenter = numbers[0].bitPattern
       request.windowWidth = numbers[1].bitPattern
     }
