@@ -166,7 +166,9 @@ export const firstFrame = ({ found, painted, frames }) =>
  * @returns {Promise<HTMLCanvasElement>}
  */
 export async function drawn(picture, frame, boxes, size) {
-  const { bitmap } = await preview({ source: `files/${picture.file_id}`, frame, window: 0 }, size);
+  // Text behind a shutter leaves with the file, so the reviewer must see it.
+  const slice = { source: `files/${picture.file_id}`, frame, window: 0 };
+  const { bitmap } = await preview(slice, size, true);
   const canvas = h("canvas", { width: bitmap.width, height: bitmap.height });
   const context = canvas.getContext("2d");
   context.drawImage(bitmap, 0, 0);

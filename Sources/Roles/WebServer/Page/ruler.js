@@ -1,22 +1,45 @@
 // A line between two positions of a picture, and its length.
 
+// The remarks on lengths that do not hold everywhere in the patient, by the frame's `spacing`.
+const PLACES = {
+  calibrated: " (calibrated)",
+  detector: " (at the detector)",
+  film: " (on the film)",
+  projection: " (projected)",
+};
+
+// The millimetres of a displayed pixel between two positions, or else why they are not known.
+function scaleBetween(picture, ends) {
+  const scale = ({ width_millimetres: width, height_millimetres: height }, across, down) =>
+    width && height ? { x: width / across, y: height / down } : { doubt: "no spacing" };
+  if (!picture.regions) return scale(picture, picture.display_width, picture.display_height);
+  const count = ({ box: [left, top, width, height] }) =>
+    ends.filter(({ x, y }) => x >= left && x <= left + width && y >= top && y <= top + height)
+      .length;
+  const touched = picture.regions.filter(count);
+  const scales = touched.map((region) => scale(region, ...region.box.slice(2)));
+  const common = scales[touched.findIndex((region) => count(region) === 2)];
+  if (!common) return { doubt: "not within one region" };
+  if (common.doubt) return common;
+  // A region of colour flow lies in one of tissue, and has its scale.
+  const differs = ({ x, y }) => !(Math.hypot(x / common.x - 1, y / common.y - 1) < 0.005);
+  return scales.some(differs) ? { doubt: "regions overlap" } : common;
+}
+
 export class Ruler {
   constructor(from, to) {
     Object.assign(this, { from, to });
   }
 
-  // In millimetres only if the file states its spacing.
+  // In millimetres only if the file states them for this line.
   text(picture) {
     const across = this.to.x - this.from.x;
     const down = this.to.y - this.from.y;
-    const { width_millimetres: width, height_millimetres: height } = picture;
-    if (!width || !height) return `${Math.round(Math.hypot(across, down))} pixels (no spacing)`;
-    const length = Math.hypot(
-      (across * width) / picture.display_width,
-      (down * height) / picture.display_height,
-    );
+    const { x, y, doubt } = scaleBetween(picture, [this.from, this.to]);
+    if (doubt) return `${Math.round(Math.hypot(across, down))} pixels (${doubt})`;
+    const length = Math.hypot(across * x, down * y);
     const digits = length < 1 ? length.toPrecision(2) : length.toFixed(1);
-    return `${digits} mm${picture.magnified ? " (projected)" : ""}`;
+    return `${digits} mm${PLACES[picture.spacing] ?? (picture.magnified ? PLACES.projection : "")}`;
   }
 
   paint(context, picture, { unit, left, top }, colour = "#7fd1c7") {

@@ -86,9 +86,10 @@ export const windowText = ({ center, width }) =>
 const framed = (frame) => (frame ? `frame=${frame}` : "");
 
 // A slice is { source, frame }. The source is "files/ID" or "queries/ID". Frame 0 is the middle one.
-export function preview({ source, frame, window }, size) {
-  const windowed = window && `window=${windowText(window)}`;
-  const query = [`size=${size}`, framed(frame), windowed].filter(Boolean).join("&");
+// A raw preview also shows what a shutter hides.
+export function preview({ source, frame, window }, size, isRaw = false) {
+  const look = isRaw ? "raw=true" : window && `window=${windowText(window)}`;
+  const query = [`size=${size}`, framed(frame), look].filter(Boolean).join("&");
   return cached(`${source}/preview?${query}`, async (response) => ({
     ...described(response),
     bitmap: await createImageBitmap(await response.blob()),
@@ -109,7 +110,12 @@ export async function values(slice) {
     const picture = described(response);
     return { ...picture, samples: await samplesOf(response, picture.bits) };
   };
-  return cached(`${slice.source}/values?${framed(slice.frame)}`, read, SAMPLE_TYPES);
+  const path = `${slice.source}/values?${framed(slice.frame)}`;
+  const picture = await cached(path, read, SAMPLE_TYPES);
+  if (!picture.table) return picture;
+  // The reader's windows and the readout need the values before the file's lookup table.
+  const raw = await cached(`${path}${slice.frame ? "&" : ""}raw=true`, read, SAMPLE_TYPES);
+  return { ...raw, tableOutput: picture };
 }
 
 // The slices of a series in order. It fetches the neighbours of the shown one ahead.
@@ -123,11 +129,12 @@ export class Stack {
   // From the answer to GET /api/cases/ID.
   static ofCase({ files }) {
     // A file can claim any number of frames.
-    const all = files.flatMap(({ id, frames, frame_order: order, middle_frame: middle }) =>
+    const all = files.flatMap(({ id, frames, frame_order: order, middle_frame: middle, places }) =>
       Array.from({ length: Math.min(frames, 10_000) }, (_, at) => ({
         source: `files/${id}`,
         frame: order?.[at] ?? at + 1,
         middle,
+        place: places?.[at],
       })),
     );
     return new Stack(all);
@@ -139,17 +146,37 @@ export class Stack {
     return new Stack(isKnown ? dropped : []);
   }
 
-  // The place of a frame, or of the middle frame of its file.
-  indexOf({ source, frame }) {
+  // The place of a frame, or of the middle frame of its file. A mosaic has its middle tile.
+  indexOf({ source, frame, tile }) {
     const own = this.slices.flatMap((slice, index) => (slice.source === source ? [index] : []));
     const wanted = frame || this.slices[own[0]]?.middle;
-    const found = own.find((index) => this.slices[index].frame === wanted);
-    return found ?? own[own.length >> 1] ?? this.slices.length >> 1;
+    const found = own.filter((index) => this.slices[index].frame === wanted);
+    const among = found.length ? found : own;
+    return (
+      among.find((index) => tile >= 0 && this.slices[index].tile === tile) ??
+      among[among.length >> 1] ??
+      this.slices.length >> 1
+    );
   }
 
-  fetchAround(index) {
-    const steps = Array.from({ length: SLICES_AHEAD }, (_, at) => [at + 1, -at - 1]).flat();
-    this.wanted = steps.map((step) => this.slices[index + step]).filter(Boolean);
+  // The place of the slice that plays some steps later. If `isOwnLoop`, a file with several frames
+  // or tiles repeats by itself.
+  later(index, steps, isOwnLoop) {
+    const { slices } = this;
+    const isOwn = (at) => slices[at]?.source === slices[index].source;
+    let [first, end] = [index, index + 1];
+    while (isOwn(first - 1)) first--;
+    while (isOwn(end)) end++;
+    if (!isOwnLoop || end - first < 2) [first, end] = [0, slices.length];
+    return first + ((index - first + steps) % (end - first));
+  }
+
+  // `later(steps)` gives the slices of a playing loop.
+  fetchAround(index, later = null) {
+    const places = Array.from({ length: SLICES_AHEAD }, (_, at) =>
+      later ? [later(2 * at + 1), later(2 * at + 2)] : [index + at + 1, index - at - 1],
+    );
+    this.wanted = places.flat().flatMap((at) => this.slices[at] ?? []);
     while (this.running < FETCHES_AHEAD && this.wanted.length) this.work();
   }
 

@@ -1,8 +1,11 @@
 // A viewport with a stack of slices and its tools. It shows a JPEG picture first, and fetches the
 // values when the reader turns to it. docs/design/web.md describes what other views may call.
 import { button, failed, fill, h, joined, loading } from "/dom.js";
+import { Player } from "/player.js";
 import { Ruler } from "/ruler.js";
 import { Stack, preview, values, windowText } from "/stack.js";
+import { tileAt, tiled } from "/tiles.js";
+import { actionOf } from "/viewer-keys.js";
 import { Viewport } from "/viewport.js";
 
 const PRESETS = {
@@ -13,27 +16,12 @@ const PRESETS = {
 };
 const TOOLS = { window: "Window", scroll: "Scroll", pan: "Pan", ruler: "Ruler", box: "Box" };
 const OPPOSITES = { L: "R", R: "L", A: "P", P: "A", H: "F", F: "H" };
-const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
-const PAN_KEYS = { a: [1, 0], d: [-1, 0], w: [0, 1], s: [0, -1] };
 
-export const KEYS = [
-  ["← →", "previous or next case"],
-  ["↑ ↓, wheel", "slice"],
-  ["Space", "play the series"],
-  ["Shift arrows, drag", "window"],
-  ["1 2 3 4", "lung, soft tissue, bone, brain"],
-  ["+ −, Ctrl wheel", "zoom"],
-  ["W A S D, Shift drag", "pan"],
-  ["I", "invert"],
-  ["R, double click", "reset"],
-  ["Enter", "search from this slice, or for the box"],
-  ["M", "ruler: arrows move its end, Shift arrows its start, Escape removes it"],
-  ["Ctrl Z", "undo the last change of labels, or removal"],
-  ["B", "box: arrows move it, Shift arrows resize it, Escape removes it"],
-];
+export { KEYS } from "/viewer-keys.js";
 
 const rounded = (value) =>
   String(Math.abs(value) >= 100 ? Math.round(value) : +value.toPrecision(3));
+const corners = ({ x, y, width, height }) => [x, y, x + width, y + height];
 const opposite = (letters) => [...letters].map((letter) => OPPOSITES[letter]).join("");
 
 export class Viewer {
@@ -48,6 +36,7 @@ export class Viewer {
     });
     Object.assign(this, { listeners: [], marks: [] });
     this.viewport = new Viewport(this.canvas, () => this.describe(), (what) => this.emit(what));
+    this.loop = new Player(() => this.duration, (steps) => this.playOn(steps));
     this.caption = h("figcaption");
     this.banner = h("p.banner", { hidden: true });
     this.cover = h("div.cover");
@@ -87,7 +76,7 @@ export class Viewer {
       h("option", { hidden: true }, "Other window"),
       Object.keys(PRESETS).map((preset) => h("option", preset)),
     );
-    this.player = button("Play", () => this.play(!this.timer), { hidden: true });
+    this.player = button("Play", () => this.play(!this.loop.isPlaying), { hidden: true });
     const zoom = (text, label, factor) =>
       button(text, () => this.viewport.zoom(factor), { "aria-label": label });
     return h(
@@ -122,6 +111,7 @@ export class Viewer {
     const { source, window, isInverted, zoom, x, y } = { ...this.view, ...view };
     const index = view.index ?? (view.source ? this.stack.indexOf(view) : this.index);
     if ("index" in view || this.stack.slices[index]?.source === source) this.turnTo(index);
+    if (view.source) this.wantedTile = view.tile;
     if (view.window || view.isInverted) this.wake();
     this.viewport.set({ window, isInverted, zoom, x, y });
   }
@@ -132,10 +122,8 @@ export class Viewer {
     if (!picture || !(ruler || box)) return null;
     const { source, frame, tile } = this.slice;
     const place = { source, frame: frame || picture.frame, tile };
-    if (box && (!ruler || this.tool === "box")) {
-      const points = [box.x, box.y, box.x + box.width, box.y + box.height];
-      return { kind: "box", ...place, points, text: "" };
-    }
+    if (box && (!ruler || this.tool === "box"))
+      return { kind: "box", ...place, points: corners(box), text: "" };
     const points = [ruler.from.x, ruler.from.y, ruler.to.x, ruler.to.y];
     return { kind: "ruler", ...place, points, text: ruler.text(picture) };
   }
@@ -153,9 +141,12 @@ export class Viewer {
 
   placeMarks() {
     const { viewport } = this;
-    const source = this.stack.slices[this.shownIndex]?.source;
+    const { picture } = viewport;
+    const { source, tile } = this.stack.slices[this.shownIndex] ?? {};
     const isHere = (mark) =>
-      mark.source === source && (mark.frame || 1) === viewport.picture?.frame;
+      mark.source === source &&
+      (mark.frame || 1) === picture?.frame &&
+      tileAt(picture, mark.points) === tile;
     viewport.marks = this.marks.filter(isHere);
     viewport.draw();
   }
@@ -165,6 +156,7 @@ export class Viewer {
     this.play(false);
     this.stack.wanted = [];
     Object.assign(this, { found: slice, isAwake: false, pointer: null, marks: [] });
+    this.wantedTile = slice?.tile;
     this.viewport.box = box;
     this.viewport.reset(slice?.window);
     this.viewport.show(null);
@@ -177,9 +169,14 @@ export class Viewer {
     if (!stack.slices.length && this.found) return;
     Object.assign(this, { stack, isCT, index: this.found ? stack.indexOf(this.found) : 0 });
     this.foundIndex = this.index;
-    Object.assign(this.slider, { max: stack.slices.length - 1, hidden: stack.slices.length < 2 });
-    this.player.hidden = this.slider.hidden;
+    this.fitSlider();
     this.load();
+  }
+
+  fitSlider() {
+    const { length } = this.stack.slices;
+    Object.assign(this.slider, { max: length - 1, hidden: length < 2 });
+    this.player.hidden = this.slider.hidden;
   }
 
   get slice() {
@@ -222,17 +219,23 @@ export class Viewer {
     return true;
   }
 
-  // Goes to the slice of a label, and draws its box. A search from here then compares that box.
+  // Goes to the slice of a label, and draws its `box` or its `line` (x, y, x, y). A search from
+  // here then compares that box.
   showMark(mark) {
-    const index = this.stack.indexOf(mark);
+    const [x, y, width, height] = mark.box ?? [];
+    const box = mark.box ? { x, y, width, height } : null;
+    const points = box ? corners(box) : mark.line;
+    const { picture } = this.viewport;
+    const tile = picture && points ? tileAt(picture, points) : mark.tile;
+    const index = this.stack.indexOf({ ...mark, tile });
     if (this.stack.slices[index]?.source !== mark.source) return;
     this.play(false);
     // The box must not appear on the former slice.
     if (index !== this.index) this.viewport.show(null);
     this.go(index);
-    const [x, y, width, height] = mark.box ?? [];
-    this.viewport.box = mark.box ? { x, y, width, height } : null;
-    this.viewport.draw();
+    const [x0, y0, x1, y1] = mark.line ?? [];
+    const ruler = mark.line ? new Ruler({ x: x0, y: y0 }, { x: x1, y: y1 }) : null;
+    Object.assign(this.viewport, { box, ruler }).draw();
   }
 
   // Loads one slice at a time, and skips those that the reader has passed meanwhile.
@@ -254,22 +257,36 @@ export class Viewer {
     }
     this.isLoading = false;
     if (!isCurrent()) await this.load();
-    else if (isAwake && this.viewport.picture) stack.fetchAround(index);
+    else if (isAwake && this.viewport.picture)
+      stack.fetchAround(index, this.loop.isPlaying && ((steps) => this.later(steps)));
   }
 
   display(picture, index) {
+    const slice = this.stack.slices[index];
+    if (picture.mosaic?.tiles !== slice.tiles) return this.splitMosaics(picture, slice.source);
     this.shownIndex = index;
     // A screen shot in a CT series has other units than the query.
     if (picture.samples && picture.unit !== "HU" && this.viewport.chosen === this.found.window)
       this.viewport.chosen = null;
     fill(this.cover);
-    this.viewport.show(picture);
+    this.viewport.show(picture, slice.tile ?? null);
     this.placeMarks();
     this.emit("Picture");
     if (this.stack.slices.length > 1 || picture.frames < 2) return;
     const { source } = this.found;
     const count = { length: Math.min(picture.frames, 10_000) };
     this.setStack(new Stack(Array.from(count, (_, at) => ({ source, frame: at + 1 }))), this.isCT);
+  }
+
+  // Makes a slice of each tile, and goes to that of the box, or else to the middle one.
+  splitMosaics(picture, source) {
+    const { box } = this.viewport;
+    const tile = box ? tileAt(picture, corners(box)) : this.wantedTile;
+    const here = { tile, ...this.slice };
+    this.stack.slices = tiled(this.stack.slices, source, picture.mosaic);
+    this.index = this.stack.indexOf(here);
+    this.foundIndex = this.stack.indexOf({ tile, ...this.found });
+    this.fitSlider();
   }
 
   fail(error) {
@@ -282,14 +299,26 @@ export class Viewer {
   }
 
   play(isOn) {
-    clearInterval(this.timer);
-    const step = () => {
-      if (!this.element.isConnected) this.play(false);
-      else if (!this.isLoading) this.go((this.index + 1) % this.stack.slices.length);
-    };
-    const pause = Math.max(16, this.viewport.picture?.frame_milliseconds || 100);
-    this.timer = isOn && this.stack.slices.length > 1 ? setInterval(step, pause) : null;
-    this.player.textContent = this.timer ? "Pause" : "Play";
+    if (isOn && this.stack.slices.length > 1) this.loop.start();
+    else this.loop.stop();
+    this.player.textContent = this.loop.isPlaying ? "Pause" : "Play";
+    this.viewport.draw();
+  }
+
+  // The milliseconds of the shown slice in a loop: 0 if they are not known, null while it loads.
+  get duration() {
+    const { picture } = this.viewport;
+    return this.isLoading || !picture ? null : picture.frame_milliseconds;
+  }
+
+  later(steps) {
+    const { frame_milliseconds: time, mosaic } = this.viewport.picture;
+    return this.stack.later(this.index, steps, time > 0 || !!mosaic);
+  }
+
+  playOn(steps) {
+    if (this.element.isConnected) this.go(this.later(steps));
+    else this.play(false);
   }
 
   preset(name) {
@@ -312,7 +341,7 @@ export class Viewer {
   // Writes what belongs to the drawn picture.
   describe() {
     const { picture, window, chosen, box, ruler, scale } = this.viewport;
-    const { right = "", down = "" } = picture ?? {};
+    const { right = "", down = "", frame_milliseconds: time } = picture ?? {};
     [opposite(down), right, down, opposite(right)].forEach((text, side) => {
       this.letters[side].textContent = text;
     });
@@ -322,7 +351,9 @@ export class Viewer {
       picture && (this.pointer ?? centre) && this.viewport.valueAt(this.pointer ?? centre);
     const texts = {
       window: joined(
-        picture && window && `W ${rounded(window.width)} L ${rounded(window.center)}`,
+        picture?.tableOutput && !chosen
+          ? "File's table"
+          : picture && window && `W ${rounded(window.width)} L ${rounded(window.center)}`,
         scale !== 1 && `${Math.round(100 * scale)}%`,
       ),
       value: pixel
@@ -333,7 +364,9 @@ export class Viewer {
         picture && count > 1
           ? joined(
               `${this.shownIndex + 1} of ${count}`,
-              this.shownIndex === this.foundIndex && this.found.remark,
+              this.loop.isPlaying
+                ? time > 0 && `${rounded(1000 / time)} frames/s`
+                : this.shownIndex === this.foundIndex && this.found.remark,
             )
           : "",
     };
@@ -405,7 +438,8 @@ export class Viewer {
 
   // Handles a key, unless it belongs to the page.
   press(event) {
-    const action = !event.ctrlKey && !event.metaKey && !event.altKey && this.action(event);
+    const isPlain = !event.ctrlKey && !event.metaKey && !event.altKey;
+    const action = isPlain && actionOf(event, this, Object.keys(PRESETS));
     if (!action) return;
     event.preventDefault();
     this.wake();
@@ -414,74 +448,9 @@ export class Viewer {
     if (JSON.stringify(this.drawn) !== before) this.emit("Mark");
   }
 
-  action({ key, shiftKey }) {
-    const { viewport } = this;
-    const [x, y] = ARROWS[key] ?? [];
-    if (key in ARROWS && this.tool === "box" && viewport.box)
-      return () => this.nudge(x, y, shiftKey);
-    if (key in ARROWS && this.tool === "ruler" && viewport.ruler)
-      return () => this.moveEnd(shiftKey ? "from" : "to", x, y);
-    if (key in ARROWS && shiftKey) return () => viewport.changeWindow(x / 10, y / 20);
-    if (y) return () => this.go(this.index + y);
-    const pan = PAN_KEYS[key.toLowerCase()];
-    if (pan) return () => viewport.pan(30 * pan[0], 30 * pan[1]);
-    const preset = !this.presets.hidden && Object.keys(PRESETS)[key - 1];
-    if (preset) return () => this.preset(preset);
-    return {
-      "+": () => viewport.zoom(1.25),
-      "=": () => viewport.zoom(1.25),
-      "-": () => viewport.zoom(0.8),
-      " ": () => this.play(!this.timer),
-      i: () => viewport.invert(),
-      r: () => this.reset(),
-      b: () => this.startBox(),
-      m: () => this.startRuler(),
-      enter: () => this.search(),
-      escape: () => {
-        this.clearDrawn();
-        this.useTool("window");
-      },
-    }[key.toLowerCase()];
-  }
-
   measure(from, to) {
-    this.viewport.ruler = new Ruler(from, to);
-    this.viewport.draw();
-  }
-
-  startRuler() {
-    if (!this.viewport.picture) return;
-    const { display_width: width, display_height: height } = this.viewport.picture;
-    this.useTool("ruler");
-    this.canvas.focus();
-    this.measure({ x: 0.4 * width, y: height / 2 }, { x: 0.6 * width, y: height / 2 });
-  }
-
-  // A step has three pixels of the page, so zooming makes it finer.
-  moveEnd(end, right, down) {
-    const { ruler, picture } = this.viewport;
-    if (!picture) return;
-    const step = 3 / this.viewport.layout.unit;
-    ruler[end] = { x: ruler[end].x + right * step, y: ruler[end].y + down * step };
-    this.viewport.draw();
-  }
-
-  startBox() {
-    if (!this.viewport.picture) return;
-    const { display_width: width, display_height: height } = this.viewport.picture;
-    this.useTool("box");
-    this.pointer = null;
-    this.viewport.setBox({ x: 0.4 * width, y: 0.4 * height }, { x: 0.6 * width, y: 0.6 * height });
-  }
-
-  nudge(right, down, resizes) {
-    const { box, picture } = this.viewport;
-    if (!picture) return;
-    const step = Math.ceil(Math.max(picture.display_width, picture.display_height) / 50);
-    const [dx, dy] = [right * step, down * step];
-    this.viewport.setBox(resizes ? box : { x: box.x + dx, y: box.y + dy }, {
-      x: box.x + box.width + dx,
-      y: box.y + box.height + dy,
-    });
+    const { viewport } = this;
+    viewport.ruler = new Ruler(viewport.inside(from), viewport.inside(to));
+    viewport.draw();
   }
 }

@@ -1,6 +1,8 @@
 // Draws a picture on a canvas, with window, zoom and pan. Positions in the picture are in its
 // displayed pixels, which are square.
+import { paintShutter, rendered } from "/greys.js";
 import { paintMark } from "/ruler.js";
+import { areaOf } from "/tiles.js";
 
 const clamp = (value, low, high) => Math.min(high, Math.max(low, value));
 
@@ -12,11 +14,28 @@ export class Viewport {
     new ResizeObserver(() => this.draw()).observe(canvas);
   }
 
-  // A picture has a `bitmap`, or `samples` with the numbers that turn them into values.
-  show(picture) {
-    this.picture = picture;
-    this.rendered = null;
+  // A picture has a `bitmap`, or `samples` with the numbers that turn them into values. Of a
+  // mosaic, only `tile` is shown.
+  show(picture, tile = this.tile) {
+    Object.assign(this, { picture, tile, rendered: null });
     this.draw();
+  }
+
+  // The shown part of the picture.
+  get area() {
+    return areaOf(this.picture, this.tile);
+  }
+
+  // The nearest position in the shown part.
+  inside({ x, y }) {
+    const { x: left, y: top, width, height } = this.area;
+    return { x: clamp(x, left, left + width), y: clamp(y, top, top + height) };
+  }
+
+  // The position at these shares of the shown part.
+  at(across, down) {
+    const { x, y, width, height } = this.area;
+    return { x: x + across * width, y: y + down * height };
   }
 
   reset(chosen = null) {
@@ -69,8 +88,8 @@ export class Viewport {
   pan(right, down) {
     if (!this.picture) return;
     const { unit } = this.layout;
-    this.x += right / unit / this.picture.display_width;
-    this.y += down / unit / this.picture.display_height;
+    this.x += right / unit / this.area.width;
+    this.y += down / unit / this.area.height;
     this.draw();
     this.onChange("Zoom");
   }
@@ -78,12 +97,12 @@ export class Viewport {
   // The picture's upper left corner on the canvas, and the size of its pixels there.
   get layout() {
     const { clientWidth, clientHeight } = this.canvas;
-    const { display_width: width, display_height: height } = this.picture;
+    const { x, y, width, height } = this.area;
     const unit = this.scale * Math.min(clientWidth / width, clientHeight / height);
     return {
       unit,
-      left: (clientWidth - unit * width) / 2 + this.x * unit * width,
-      top: (clientHeight - unit * height) / 2 + this.y * unit * height,
+      left: (clientWidth - unit * width) / 2 + unit * (this.x * width - x),
+      top: (clientHeight - unit * height) / 2 + unit * (this.y * height - y),
     };
   }
 
@@ -98,7 +117,9 @@ export class Viewport {
     const { width, height, display_width, display_height, channels, samples } = this.picture;
     const column = Math.floor((x * width) / display_width);
     const row = Math.floor((y * height) / display_height);
-    if (!samples || column < 0 || row < 0 || column >= width || row >= height) return null;
+    const nearest = this.inside({ x, y });
+    if (!samples || nearest.x !== x || nearest.y !== y || column >= width || row >= height)
+      return null;
     const start = (row * width + column) * channels;
     const found = [...samples.subarray(start, start + channels)];
     return {
@@ -106,27 +127,6 @@ export class Viewport {
       row,
       values: found.map((s) => s * this.picture.slope + this.picture.intercept),
     };
-  }
-
-  render() {
-    const { width, height, channels, bits, slope, intercept, inverted, samples } = this.picture;
-    const { center, width: span } = this.window;
-    const gain = (inverted === this.isInverted ? 255 : -255) / span;
-    const greys = new Uint8ClampedArray(2 ** bits);
-    for (let sample = 0; sample < greys.length; sample++) {
-      greys[sample] = 127.5 + (sample * slope + intercept - center) * gain;
-    }
-    const image = new ImageData(width, height);
-    const pixels = image.data.fill(255);
-    const step = channels === 3 ? 1 : 0;
-    for (let from = 0, to = 0; from < samples.length; from += channels, to += 4) {
-      pixels[to] = greys[samples[from]];
-      pixels[to + 1] = greys[samples[from + step]];
-      pixels[to + 2] = greys[samples[from + 2 * step]];
-    }
-    const rendered = new OffscreenCanvas(width, height);
-    rendered.getContext("2d").putImageData(image, 0, 0);
-    return rendered;
   }
 
   draw() {
@@ -146,16 +146,8 @@ export class Viewport {
     if (!picture) return;
     const { unit, left, top } = this.layout;
     const context = canvas.getContext("2d");
-    this.rendered ??= picture.bitmap ?? this.render();
     context.scale(devicePixelRatio, devicePixelRatio);
-    context.imageSmoothingQuality = "high";
-    context.drawImage(
-      this.rendered,
-      left,
-      top,
-      unit * picture.display_width,
-      unit * picture.display_height,
-    );
+    this.paintPicture(context);
     for (const mark of this.marks) paintMark(context, mark, picture, this.layout);
     this.ruler?.paint(context, picture, this.layout);
     if (!box) return;
@@ -168,17 +160,39 @@ export class Viewport {
     );
   }
 
-  // Draws the box between two corners, in whole pixels inside the picture.
+  paintPicture(context) {
+    const { picture, area } = this;
+    const { unit, left, top } = this.layout;
+    this.rendered ??= picture.bitmap ?? rendered(picture, this.chosen, this.isInverted);
+    const across = this.rendered.width / picture.display_width;
+    const down = this.rendered.height / picture.display_height;
+    const { x, y, width, height } = area;
+    const part = [x * across, y * down, width * across, height * down];
+    context.save();
+    context.transform(unit, 0, 0, unit, left, top);
+    context.imageSmoothingQuality = "high";
+    context.drawImage(this.rendered, ...part, x, y, width, height);
+    if (picture.shutter) {
+      // The margin covers the picture's smoothed edge.
+      const margin = 1 / unit;
+      context.rect(x - margin, y - margin, width + 2 * margin, height + 2 * margin);
+      context.clip();
+      paintShutter(context, picture);
+    }
+    context.restore();
+  }
+
+  // Draws the box between two corners, in whole pixels inside the shown part.
   setBox(from, to) {
-    const { display_width: width, display_height: height } = this.picture;
-    const x = clamp(Math.round(Math.min(from.x, to.x)), 0, width - 1);
-    const y = clamp(Math.round(Math.min(from.y, to.y)), 0, height - 1);
-    this.box = {
-      x,
-      y,
-      width: clamp(Math.round(Math.max(from.x, to.x)) - x, 1, width - x),
-      height: clamp(Math.round(Math.max(from.y, to.y)) - y, 1, height - y),
+    const span = (first, length, ends) => {
+      const last = Math.floor(first + length);
+      const start = clamp(Math.round(Math.min(...ends)), Math.ceil(first), last - 1);
+      return [start, clamp(Math.round(Math.max(...ends)) - start, 1, last - start)];
     };
+    const { area } = this;
+    const [x, width] = span(area.x, area.width, [from.x, to.x]);
+    const [y, height] = span(area.y, area.height, [from.y, to.y]);
+    this.box = { x, y, width, height };
     this.draw();
   }
 }
