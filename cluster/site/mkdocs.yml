@@ -109,6 +109,7 @@ nav:
       - docs/reference/http-api.md
       - docs/reference/python.md
       - docs/reference/conformance.md
+      - docs/reference/pictures.md
       - Protos/reasons.md
       - docs/terms.md
       - docs/known-limits.md

@@ -59,6 +59,18 @@ static const struct {
     {"viewport.js", (const unsigned char[]){
 #embed "../WebServer/Page/viewport.js" suffix(, 0)
     }},
+    {"viewer-keys.js", (const unsigned char[]){
+#embed "../WebServer/Page/viewer-keys.js" suffix(, 0)
+    }},
+    {"greys.js", (const unsigned char[]){
+#embed "../WebServer/Page/greys.js" suffix(, 0)
+    }},
+    {"tiles.js", (const unsigned char[]){
+#embed "../WebServer/Page/tiles.js" suffix(, 0)
+    }},
+    {"player.js", (const unsigned char[]){
+#embed "../WebServer/Page/player.js" suffix(, 0)
+    }},
     {"samples.js", (const unsigned char[]){
 #embed "../WebServer/Page/samples.js" suffix(, 0)
     }},

@@ -68,6 +68,8 @@ x-shared:
   size: &size {name: size, in: query, schema: {type: integer, minimum: 16, maximum: 4096},
                description: "The longest side in pixels. Default: 256 for previews, 4096 for values."}
   window: &window {name: window, in: query, schema: {type: string}, description: "center,width. Default: that of the file."}
+  raw: &raw {name: raw, in: query, schema: {type: boolean},
+             description: "Values: those before the file's VOI table. A preview: without the shutter, and not with `window`."}
   file: &file {application/octet-stream: {schema: {type: string, format: binary}}}
   command: &command
     {name: command, in: query, schema: {type: string, pattern: "^a[0-9a-f]{31}$"},
@@ -93,7 +95,9 @@ x-shared:
         and `display_height` are the full size with square pixels. `frame`, `frames` and
         `frame_milliseconds` describe the file. `right` and `down` are directions in the patient.
         `width_millimetres` and `height_millimetres` are 0 if they are unknown; `magnified` marks a projection.
-        Values also have `slope`, `intercept`, `unit`, `window_center`, `window_width` and `inverted`.
+        `spacing` says where they hold. An ultrasound picture has `regions`, and a mosaic `mosaic`.
+        Values also have `slope`, `intercept`, `unit`, `window_center`, `window_width`, `window_function`, `inverted`
+        and `table`, and may have `padding` and `shutter`. docs/reference/pictures.md describes them.
   preview: &preview
     <<: *problems
     "200": {description: The picture., headers: *frame_header,
@@ -103,6 +107,7 @@ x-shared:
     "200":
       description: |
         Unsigned samples, row by row, little endian. value = sample * slope + intercept.
+        If `table` is true, the values have passed the file's VOI table; `raw` gives those before it.
 
         If Accept names `application/vnd.sfmedir.planes` and Accept-Encoding names `zstd`, the answer may be
         compressed, and may have that type. It then has the lower bytes of all 16-bit numbers, and then their upper
@@ -325,10 +330,10 @@ paths:
           content: {application/json: {schema: {type: object, required: [id], properties: {id: *short_id}}}}
   /api/queries/{id}/preview:
     get: {operationId: getQueryPreview, summary: A frame of a kept query as JPEG,
-          parameters: [*path_short_id, *frame, *size, *window], responses: *preview}
+          parameters: [*path_short_id, *frame, *size, *window, *raw], responses: *preview}
   /api/queries/{id}/values:
     get: {operationId: getQueryValues, summary: The values of a frame of a kept query,
-          parameters: [*path_short_id, *frame, *size], responses: *values}
+          parameters: [*path_short_id, *frame, *size, *raw], responses: *values}
   /api/files:
     get:
       operationId: getFiles
@@ -403,9 +408,9 @@ paths:
       parameters: [*path_id, {name: uncompressed, in: query, schema: {type: boolean}, description: Decompress the pixels of DICOM. The file then has Explicit or Implicit VR Little Endian.}]
       responses: {<<: *problems, "200": {description: The file., content: *file}}
   /api/files/{id}/preview:
-    get: {operationId: getPreview, summary: A frame as JPEG, parameters: [*path_id, *frame, *size, *window], responses: *preview}
+    get: {operationId: getPreview, summary: A frame as JPEG, parameters: [*path_id, *frame, *size, *window, *raw], responses: *preview}
   /api/files/{id}/values:
-    get: {operationId: getValues, summary: The values of a frame, parameters: [*path_id, *frame, *size], responses: *values}
+    get: {operationId: getValues, summary: The values of a frame, parameters: [*path_id, *frame, *size, *raw], responses: *values}
   /api/digests:
     post:
       operationId: checkDigests
