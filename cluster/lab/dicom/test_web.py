@@ -163,7 +163,7 @@ def test_a_rendered_picture_has_the_requested_window_and_size(sites):
     client, one = http(*sites.home), scan(picture()[:32], RescaleSlope=1, RescaleIntercept=-1024)
     sites.upload([one])
     answer = client.get(f"{path(one)}/rendered?window=40,400,linear&accept=image/png")
-    expected = ((one.pixel_array - 1064.0) / 400 + 0.5).clip(0, 1) * 255
+    expected = ((one.pixel_array - 1063.5) / 399 + 0.5).clip(0, 1) * 255
     assert np.abs(np.asarray(Image.open(io.BytesIO(answer.content))) - expected).max() <= 1
     for url in f"studies/{one.StudyInstanceUID}", path(one), f"{path(one)}/frames/1":
         shown = Image.open(io.BytesIO(client.get(f"{url}/thumbnail?viewport=100,16").content))
