@@ -1070,12 +1070,15 @@ public struct GetFrameRequest: WireMessage, Equatable {
   public var quality: UInt32 = 0
   public var windowCenter: UInt64 = 0
   public var windowWidth: UInt64 = 0
+  public var windowFunction: WindowFunction = WindowFunction(rawValue: 0)
+  public var isRaw: Bool = false
   public var purpose: Purpose = Purpose(rawValue: 0)
 
   public init() {}
   public init(
     picture: Picture? = nil, frameNumber: UInt32 = 0, side: UInt32 = 0, withValues: Bool = false,
     asPng: Bool = false, quality: UInt32 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0,
+    windowFunction: WindowFunction = WindowFunction(rawValue: 0), isRaw: Bool = false,
     purpose: Purpose = Purpose(rawValue: 0)
   ) {
     self.picture = picture
@@ -1086,6 +1089,8 @@ public struct GetFrameRequest: WireMessage, Equatable {
     self.quality = quality
     self.windowCenter = windowCenter
     self.windowWidth = windowWidth
+    self.windowFunction = windowFunction
+    self.isRaw = isRaw
     self.purpose = purpose
   }
 
@@ -1115,6 +1120,8 @@ public struct GetFrameRequest: WireMessage, Equatable {
     try a.copy(&quality, &c.quality)
     try a.copy(&windowCenter, &c.window_center)
     try a.copy(&windowWidth, &c.window_width)
+    try a.copy(&windowFunction, &c.window_function)
+    try a.copy(&isRaw, &c.is_raw)
     try a.copy(&purpose, &c.purpose)
   }
 }
