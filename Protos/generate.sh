@@ -12,7 +12,7 @@ if ! command -v protoc-c >/dev/null; then
   exit 1
 fi
 archive=(common rpc health daemon keys archive trust journal kce scs operations retention mcs
-  patients review gate versions findings mo mu pacs web reader raft audit)
+  patients review gate versions findings priors mo mu pacs web reader raft audit)
 learning=(federation participant)
 unpruned=$(mktemp -d)
 trap 'rm -r "$unpruned"' EXIT

@@ -1010,7 +1010,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[12] =
 {
   {
     "central",
@@ -1132,6 +1132,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "priors",
+    100,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, priors),
+    &sfmedir__v1__prior_choice__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "level",
+    101,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, level),
+    &sfmedir__v1__level_match__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
@@ -1142,14 +1166,17 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   8,   /* field[8] = features */
   1,   /* field[1] = files */
   4,   /* field[4] = labels */
+  11,   /* field[11] = level */
+  10,   /* field[10] = priors */
   7,   /* field[7] = searched_literally */
   3,   /* field[3] = slices */
 };
-static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 45, 9 },
-  { 0, 10 }
+  { 100, 10 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -1159,10 +1186,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  10,
+  12,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
-  2,  sfmedir__v1__series_entry__number_ranges,
+  3,  sfmedir__v1__series_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1294,7 +1321,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[16] =
 {
   {
     "filter",
@@ -1464,11 +1491,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_priors",
+    100,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_priors),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "levels_against",
+    101,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, levels_against),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
   0,   /* field[0] = filter */
   6,   /* field[6] = ids */
+  15,   /* field[15] = levels_against */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
   9,   /* field[9] = pseudonymised */
@@ -1479,13 +1531,15 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
   11,   /* field[11] = with_omissions */
+  14,   /* field[14] = with_priors */
   12,   /* field[12] = with_studies */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 45, 13 },
-  { 0, 14 }
+  { 100, 14 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1495,10 +1549,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  14,
+  16,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
-  2,  sfmedir__v1__list_series_request__number_ranges,
+  3,  sfmedir__v1__list_series_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

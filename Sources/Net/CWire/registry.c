@@ -20,6 +20,7 @@
 #include "gate.pb-c.h"
 #include "versions.pb-c.h"
 #include "findings.pb-c.h"
+#include "priors.pb-c.h"
 #include "mo.pb-c.h"
 #include "mu.pb-c.h"
 #include "pacs.pb-c.h"
@@ -263,6 +264,9 @@ static const sfm_registered_message messages[] = {
   {"findings", &sfmedir__v1__finding_groups__descriptor},
   {"findings", &sfmedir__v1__findings_request__descriptor},
   {"findings", &sfmedir__v1__findings_reply__descriptor},
+  {"priors", &sfmedir__v1__prior__descriptor},
+  {"priors", &sfmedir__v1__prior_choice__descriptor},
+  {"priors", &sfmedir__v1__level_match__descriptor},
   {"mo", &sfmedir__v1__dicom_attributes__descriptor},
   {"mo", &sfmedir__v1__attribute_values__descriptor},
   {"mo", &sfmedir__v1__derived_attributes__descriptor},

@@ -14,6 +14,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "findings.pb-c.h"
 #include "mo.pb-c.h"
 #include "operations.pb-c.h"
+#include "priors.pb-c.h"
 #include "retention.pb-c.h"
 #include "trust.pb-c.h"
 
@@ -433,10 +434,18 @@ struct  Sfmedir__V1__SeriesEntry
    */
   size_t n_clause_verdicts;
   char **clause_verdicts;
+  /*
+   * The answer to `with_priors`.
+   */
+  Sfmedir__V1__PriorChoice *priors;
+  /*
+   * The answer to `levels_against`.
+   */
+  Sfmedir__V1__LevelMatch *level;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, NULL, NULL }
 
 
 /*
@@ -545,10 +554,19 @@ struct  Sfmedir__V1__ListSeriesRequest
    * Whether a short list also has `studies`.
    */
   protobuf_c_boolean with_studies;
+  /*
+   * Whether each series comes with its `priors`. Researchers get none.
+   */
+  protobuf_c_boolean with_priors;
+  /*
+   * The id of a series with which each listed series gets a common `level`. The call fails if one
+   * of them is of another person.
+   */
+  ProtobufCBinaryData levels_against;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0, 0, {0,NULL} }
 
 
 typedef enum {

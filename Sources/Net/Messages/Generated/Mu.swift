@@ -273,12 +273,15 @@ public struct SeriesEntry: WireMessage, Equatable {
   public var searchedLiterally: Bool = false
   public var features: [SliceFeatures] = []
   public var clauseVerdicts: [String] = []
+  public var priors: PriorChoice?
+  public var level: LevelMatch?
 
   public init() {}
   public init(
     central: FileEntry? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
     labels: [Label] = [], collections: [String] = [], clauses: [String] = [],
-    searchedLiterally: Bool = false, features: [SliceFeatures] = [], clauseVerdicts: [String] = []
+    searchedLiterally: Bool = false, features: [SliceFeatures] = [], clauseVerdicts: [String] = [],
+    priors: PriorChoice? = nil, level: LevelMatch? = nil
   ) {
     self.central = central
     self.files = files
@@ -290,6 +293,8 @@ public struct SeriesEntry: WireMessage, Equatable {
     self.searchedLiterally = searchedLiterally
     self.features = features
     self.clauseVerdicts = clauseVerdicts
+    self.priors = priors
+    self.level = level
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesEntry>) { sfmedir__v1__series_entry__init(c) }
@@ -304,6 +309,8 @@ public struct SeriesEntry: WireMessage, Equatable {
     try a.copy(&searchedLiterally, &c.searched_literally)
     try a.copy(&features, &c.features, &c.n_features)
     try a.copy(&clauseVerdicts, &c.clause_verdicts, &c.n_clause_verdicts)
+    try a.copy(&priors, &c.priors)
+    try a.copy(&level, &c.level)
   }
 }
 
@@ -377,6 +384,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var withOmissions: Bool = false
   public var withStudies: Bool = false
   public var withApart: Bool = false
+  public var withPriors: Bool = false
+  public var levelsAgainst: [UInt8] = []
 
   public init() {}
   public init(
@@ -384,7 +393,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
     ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
     pseudonymised: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
-    withOmissions: Bool = false, withStudies: Bool = false, withApart: Bool = false
+    withOmissions: Bool = false, withStudies: Bool = false, withApart: Bool = false,
+    withPriors: Bool = false, levelsAgainst: [UInt8] = []
   ) {
     self.filter = filter
     self.limit = limit
@@ -400,6 +410,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.withOmissions = withOmissions
     self.withStudies = withStudies
     self.withApart = withApart
+    self.withPriors = withPriors
+    self.levelsAgainst = levelsAgainst
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -418,6 +430,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&withOmissions, &c.with_omissions)
     try a.copy(&withStudies, &c.with_studies)
     try a.copy(&withApart, &c.with_apart)
+    try a.copy(&withPriors, &c.with_priors)
+    try a.copy(&levelsAgainst, &c.levels_against)
   }
 }
 
