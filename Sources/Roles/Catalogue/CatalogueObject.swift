@@ -57,6 +57,11 @@ package struct CatalogueObject: Sendable {
 
   package func isVisible(_ number: UInt32) -> Bool { layout.isVisible(number) }
 
+  /// The level of each of the object's files, or of each frame of its sole file.
+  package var sliceLevels: [SliceLevel?] {
+    isPartial ? layout.places.map(SliceLevel.init) : common.metadata?.sliceLevels ?? []
+  }
+
   /// Returns the file with this number in the object, or nil if the file is removed or the object's
   /// record does not list the file's id.
   package func namedFile(_ number: UInt32) -> CatalogueFile? {
@@ -167,6 +172,7 @@ struct ObjectLayout: Sendable {
   var encodedFiles: [UInt8] { ObjectRecord(files: files).encoded() }
 
   var instanceNumbers: [UInt32] { summary.instanceNumbers }
+  var places: [SlicePlace] { summary.filePlaces }
   var named: [(number: UInt32, id: FileID)] {
     files.compactMap { file in FileID(file.fileID).map { (number: file.number, id: $0) } }
   }

@@ -60,7 +60,9 @@ package final class GatewayService: NodeService {
     recovery.start()
     services.queries.start()
     reception.start()
-    if let workers { for mirror in mirrors.all { mirror.start(on: workers) } }
+    guard let workers else { return }
+    for mirror in mirrors.all { mirror.start(on: workers) }
+    for sender in services.priorSenders { sender.start(on: workers) }
   }
 
   package func stop() async {
@@ -148,6 +150,7 @@ package final class GatewayService: NodeService {
     services.forwarder.report(into: &status)
     services.queries.report(into: &status)
     recovery.report(into: &status)
+    for sender in services.priorSenders { sender.report(into: &status) }
     status.mirrors = mirrors.statuses + mirrors.unmirrored
     return status
   }

@@ -12,6 +12,7 @@ struct Services: Sendable {
   let verifyingSender: VerifyingSender
   let readers: Readers?
   let arrivals = Arrivals()
+  let priorSenders: [PriorSender]
 
   init(_ context: GatewayContext, readers: Readers?) {
     self.readers = readers
@@ -20,6 +21,9 @@ struct Services: Sendable {
     queries = SimilarQueries(context, readers)
     commitments = Commitments(context, forwarder)
     verifyingSender = VerifyingSender(context)
+    priorSenders = context.settings.pacsPeers.filter(\.mirror.sendsPriors).compactMap {
+      [forwarder] peer in readers.map { PriorSender(peer, context, forwarder, $0) }
+    }
   }
 
   func rights(of title: String) async -> PeerRights {
@@ -222,7 +226,9 @@ struct Session: Sendable {
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
       let entry = try draft.commit(isNote ? .note : .object, title: title, instanceUID: uid)
       services.forwarder.add([(entry, header?.string(.seriesUID))])
-      services.arrivals.note(uid, header: header, sizeBytes: entry.sizeBytes, from: title)
+      let isFetched = services.arrivals.note(
+        uid, header: header, sizeBytes: entry.sizeBytes, from: title)
+      for sender in services.priorSenders { sender.note(uid, header: header, isFetched: isFetched) }
     }
     return .success
   }

@@ -15,6 +15,7 @@ struct SeriesListing {
   private let request: ListSeriesRequest
   private let view: CatalogueView
   private var index: CatalogueIndex { view.index }
+  private let priors: PriorFinder
   private var reply = ListSeriesReply()
   private var replyBytes = 0
   /// The listed series by their numbers, and their patients and studies.
@@ -37,6 +38,7 @@ struct SeriesListing {
     self.call = call
     self.request = request
     self.view = view
+    priors = PriorFinder(view)
   }
 
   static func run(_ call: ServerCall<ListSeriesRequest, ListSeriesReply>, at user: ImageUser)
@@ -50,6 +52,7 @@ struct SeriesListing {
     guard site == nil || !request.withFeatures else {
       throw RPCError(.permissionDenied, "embeddings need the role reader or researcher")
     }
+    try request.checkPriors(at: user)
     let subjects = try CatalogueView.subjects(request.ids)
     func access(_ purpose: Purpose) -> CaseAccess {
       CaseAccess(
@@ -204,6 +207,10 @@ struct SeriesListing {
     var entry = entry
     let leaving = contents.leaving
     if request.withFeatures { entry.features = try await features(ofSeries: number, leaving) }
+    if request.withPriors { entry.priors = try await priors.choice(for: entry, number: number) }
+    if let id = SeriesID(request.levelsAgainst) {
+      entry.level = try await priors.level(of: entry, number: number, against: id)
+    }
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central, permit)
     guard request.withFiles else { return }
     let found = contents.files

@@ -111,6 +111,7 @@ extension CaseSummary {
       json.append(new: name, key.value(source))
     }
     series.addClauses(to: &json)
+    series.priors?.add(to: &json)
     return json
   }
 }

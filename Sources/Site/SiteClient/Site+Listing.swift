@@ -109,6 +109,7 @@ extension Site {
     throws
   {
     try request.filter?.confirm(reply.coverage)
+    try request.confirmPriors(in: reply)
     if !showsGaps { try reply.coverage?.requireComplete() }
     noteOutage(asOf: Timestamp(nonzero: reply.asOfMilliseconds))
   }

@@ -34,6 +34,7 @@ extension DerivedAttributes: TypedValue {
       return AttributeValues(name: attribute.name, values: Set(values).sorted())
     }
     attributes.insert(contentsOf: set.map(PictureSetup.attributes) ?? [], at: 0)
+    if let entry = set.flatMap({ Acquisition(reading: $0).entry }) { attributes.append(entry) }
     if let age = set.flatMap(PatientAge.respelt) {
       attributes.append(AttributeValues(name: Attribute.respeltAge.name, values: [age]))
     }

@@ -186,9 +186,17 @@ import Testing
     #expect((2 * 86_400 + 36_000...3 * 86_400).contains(span))
   }
 
+  @Test(arguments: [("send priors", "off"), ("always at 2 MiB/s, Send Priors", "always")])
+  func aPACSCanGetPriorsWithOrWithoutAMirror(value: String, hours: String) throws {
+    let text = "[[pacs]]\nmirror = '\(value)'"
+    let settings = try MirrorSettings(
+      ConfigurationFile(path: "pacs.toml", text: text).tables("pacs")[0])
+    #expect(settings.sendsPriors && settings.text == hours)
+  }
+
   @Test(arguments: [
     "'yes'", "true", "'20-6'", "'8:00-8:00'", "'off at 5'", "'always at 0 MiB/s'",
-    "'always at 5 Mb/s'",
+    "'always at 5 Mb/s'", "'always, priors'", "'always,'",
   ])
   func wrongHoursAndRatesAreRefused(value: String) {
     let text =

@@ -29,12 +29,14 @@ struct ListCommand: ClusterCommand {
         sfmedir ls --label diagnosis=glioma --age 40-59
         sfmedir ls --patient 4711 --files
         sfmedir ls ef3a5c81d2e1 --files
+        sfmedir ls --patient 4711 --priors
 
       JSON: all series, each as a line {"type":"series"} with series_id, study_id, patient_id, \
       file_id and central_file_id (both its central file), site, collections, files, slices, \
       bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
       accession, study_uid, series_uid, \(Self.furtherKeys)with --text clauses, \
-      verdicts and searched_literally, and then a line {"type":"file"} for each of its files \
+      verdicts and searched_literally, with --priors priors (id, study_id, date, differences), \
+      no_prior (reason, detail) and open_doubt, and then a line {"type":"file"} for each of its files \
       with file_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
       frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
@@ -57,6 +59,7 @@ struct ListCommand: ClusterCommand {
   @Flag(help: "Show the ids of patients and studies, accession numbers and UIDs.") var uids = false
   @Flag(help: "Show all 32 digits of the ids.") var fullIds = false
   @Flag(help: "List your site's removed files, which can still be restored.") var removed = false
+  @Flag(help: "Show the earlier series of the same person that fit each series.") var priors = false
   @OptionGroup var table: CaseTableOptions
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var connection: ConnectionOptions
@@ -71,6 +74,9 @@ struct ListCommand: ClusterCommand {
     guard ids.isEmpty || filters.isEmpty else { throw ValidationError("ids exclude filters") }
     guard table.from == nil || ids.isEmpty && filters.isEmpty && !removed else {
       throw ValidationError("--from excludes ids, filters and --removed")
+    }
+    guard !priors || !(files || removed) else {
+      throw ValidationError("--priors excludes --files and --removed")
     }
     guard !uids || !(files || removed) else {
       throw ValidationError("--uids is for the list of series; --json has the UIDs of files")
@@ -99,7 +105,9 @@ struct ListCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     // A site that only stores has no catalogue.
     let asksOwner =
-      removed || (filters.isEmpty && table.from == nil && cluster.configuration.imageUsers.isEmpty)
+      removed
+      || (filters.isEmpty && table.from == nil && !priors
+        && cluster.configuration.imageUsers.isEmpty)
     let role: Role = asksOwner ? .imageOwner : .imageUser
     let daemon = try cluster.site(role)
     let complete = IDCompletion(daemon, at: role, maximumAgeMilliseconds: age.milliseconds)
@@ -135,6 +143,7 @@ struct ListCommand: ClusterCommand {
       output.print(Self.table(listed.files, fullIDs: fullIds))
     } else if !listed.series.isEmpty {
       output.print(Self.table(listed.series, withUIDs: uids, fullIDs: fullIds))
+      if priors { output.print(Self.table(ofPriorsOf: listed.series, fullIDs: fullIds)) }
       if let warning = QueryRemarks.literalWarning(listed.series) { output.remark(warning) }
     }
     if counts.files == 0, !filters.isEmpty {
@@ -180,8 +189,9 @@ struct ListCommand: ClusterCommand {
     var request = ListSeriesRequest(
       filter: try filters.filter(),
       limit: all || outputOptions.json || !ids.isEmpty ? 0 : Self.shownSeries,
-      withFiles: files || outputOptions.json || ids.contains { Subject($0)?.level == .file },
-      maximumAgeMilliseconds: age.milliseconds, withApart: true)
+      withFiles: files || outputOptions.json
+        || !priors && ids.contains { Subject($0)?.level == .file },
+      maximumAgeMilliseconds: age.milliseconds, withApart: true, withPriors: priors)
     var listed = Listed()
     for part in ids.isEmpty ? [[]] : ids.calls() {
       request.ids = part
@@ -239,6 +249,22 @@ struct ListCommand: ClusterCommand {
     }
     output.fail(items: failures)
     return files.isEmpty ? .success : .someFailed
+  }
+
+  private static func table(ofPriorsOf series: [SeriesEntry], fullIDs: Bool) -> Table {
+    func shown(_ id: [UInt8]) -> String { fullIDs ? id.hex : id.shortID }
+    var table = Table([.init("series"), .init("prior"), .init("date"), .init("remark")])
+    for entry in series {
+      let id = shown(CaseSummary(entry).id)
+      let choice = entry.priors ?? PriorChoice()
+      if choice.priors.isEmpty { table.add([id, "-", "", choice.detail]) }
+      for prior in choice.priors {
+        table.add([
+          id, shown(prior.seriesID), prior.date, prior.differences.joined(separator: ", "),
+        ])
+      }
+    }
+    return table
   }
 
   static func line(of file: FileEntry) -> JSONObject {

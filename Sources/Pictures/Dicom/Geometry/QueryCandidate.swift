@@ -5,7 +5,8 @@ public struct QueryCandidate: Sendable {
 
   /// The file's Series Instance UID. It is empty unless the file is a DICOM object.
   public let seriesUID: String
-  private let place: SlicePlace
+  /// Where the file lies in the patient.
+  public let place: SlicePlace
   private let frames: Int
   private let kind: Kind
 

@@ -2,7 +2,8 @@ import Base
 import DaemonSupport
 import Glibc
 
-/// When and how fast the gateway copies one PACS, from a text such as "20:00-06:00 at 20 MiB/s".
+/// What the gateway copies by itself from and to one PACS, from a text such as
+/// "20:00-06:00 at 20 MiB/s, send priors".
 struct MirrorSettings: Sendable {
   /// The hours as they are written, "always" or "off".
   let text: String
@@ -10,6 +11,8 @@ struct MirrorSettings: Sendable {
   let hours: DailyHours?
   /// The limit for fetching, or nil if there is none.
   let bytesPerSecond: Int?
+  /// Whether the PACS gets the priors of new studies, at any hour.
+  let sendsPriors: Bool
 
   private static let units: [Substring: Double] = [
     "kib/s": 0x1p10, "mib/s": 0x1p20, "gib/s": 0x1p30, "kbit/s": 125, "mbit/s": 125e3,
@@ -28,7 +31,11 @@ struct MirrorSettings: Sendable {
 
   init(_ table: ConfigurationTable) throws(ConfigurationError) {
     let written = try table.string("mirror", default: "off")
-    let parts = written.lowercased().filter { !$0.isWhitespace }
+    let clauses = written.lowercased().filter { !$0.isWhitespace }
+      .split(separator: ",", omittingEmptySubsequences: false)
+    let copying = clauses.filter { $0 != "sendpriors" }
+    sendsPriors = copying.count < clauses.count
+    let parts = (copying.isEmpty ? "off" : copying.joined(separator: ","))
       .split(separator: "at", maxSplits: 1, omittingEmptySubsequences: false)
     text = String(parts[0])
     hours = DailyHours(text)
@@ -36,7 +43,7 @@ struct MirrorSettings: Sendable {
       throw table.invalid(
         "mirror",
         "is '\(written)'; write \"always\", \"off\" or hours, and perhaps a rate, as in"
-          + " \"20:00-06:00 at 20 MiB/s\"")
+          + " \"20:00-06:00 at 20 MiB/s\"; \", send priors\" may follow")
     }
     bytesPerSecond = parts.count > 1 ? Self.rate(parts[1]) : nil
     // "MB/s" and "Mb/s" differ only in their case, so neither is a unit here.

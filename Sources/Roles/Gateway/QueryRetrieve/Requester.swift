@@ -22,20 +22,8 @@ final class Requester {
     if hasCancelled { throw Cancelled() }
   }
 
-  /// Waits for the response to a sub-operation. In a C-GET, C-CANCEL may come before it.
-  func status(of store: Command, from peer: Association) async throws -> Status {
-    var response = try await peer.receiveCommand()
-    if peer === association, response.operation == .cancel {
-      try note(response)
-      response = try await peer.receiveCommand()
-    }
-    guard let status = response.status(answering: store), !response.hasData else {
-      throw Association.disorder
-    }
-    return status
-  }
-
-  private func note(_ command: Command) throws {
+  /// Takes a command that the peer has sent during the request. Only C-CANCEL is allowed.
+  func note(_ command: Command) throws {
     guard command.operation == .cancel, !command.hasData else { throw Association.disorder }
     if command.cancels(request) { hasCancelled = true }
   }

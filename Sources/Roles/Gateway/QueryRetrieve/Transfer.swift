@@ -6,7 +6,8 @@ import SiteClient
 /// The sub-operations of a C-MOVE or a C-GET, and their counts (PS3.4, sections C.4.2 and C.4.3).
 final class Transfer {
   private let library: Library
-  private let requester: Requester
+  /// The peer that waits for responses, or nil if the gateway sends by itself.
+  private let requester: Requester?
   /// The objects without an outcome, in the order of sending.
   private var remaining: ArraySlice<OutgoingObject>
   private var completed = 0
@@ -20,7 +21,7 @@ final class Transfer {
   private static let maximumContexts = 128
 
   init(
-    _ objects: [OutgoingObject], unreadable: Int, from library: Library, for requester: Requester
+    _ objects: [OutgoingObject], unreadable: Int, from library: Library, for requester: Requester?
   ) {
     self.library = library
     self.requester = requester
@@ -43,11 +44,13 @@ final class Transfer {
   }
 
   func get(classes: [String]) async throws {
+    guard let requester else { return }
     try await send(
       remaining.count, to: requester.association, originator: nil, takes: classes.contains)
   }
 
-  func move(to destination: PACSPeer, by originator: String, _ context: GatewayContext) async throws
+  func move(to destination: PACSPeer, by originator: String?, _ context: GatewayContext)
+    async throws
   {
     while !remaining.isEmpty, !isCancelled {
       var syntaxes: [Syntax] = []
@@ -68,7 +71,7 @@ final class Transfer {
 
   /// Tells the requester how many objects will come. A requester with one thread, such as movescu,
   /// looks for the new connection only after a response, or once in a second.
-  private func announce() async { try? await requester.respond(.pending, counts: counts) }
+  private func announce() async { try? await requester?.respond(.pending, counts: counts) }
 
   func conclude() async throws {
     var counts = counts
@@ -79,7 +82,7 @@ final class Transfer {
     let list = DataSet([
       DicomTag(0x0008, 0x0058, .ui): failed.filter { !$0.isEmpty }.joined(separator: "\\")
     ])
-    try await requester.respond(
+    try await requester?.respond(
       status, status == .success ? nil : list, counts: counts, comment: problem)
   }
 
@@ -110,10 +113,10 @@ final class Transfer {
         syntax.map { (object.id, $0 != object.stored) }
       }, from: library.site)
     for (object, syntax) in zip(objects, chosen) {
-      try await requester.checkCancellation()
+      try await requester?.checkCancellation()
       if let syntax {
         var store = Command(.store, syntax, id: remaining.count, [.affectedInstance: object.uid])
-        if let originator {
+        if let originator, let requester {
           store.fields.set(.moveOriginator, originator)
           store.fields.set(.moveOriginatorID, requester.request.id)
         }
@@ -121,7 +124,7 @@ final class Transfer {
       } else {
         fail(AssociationError.unsupported(object.stored))
       }
-      if !remaining.isEmpty { try await requester.respond(.pending, counts: counts) }
+      if !remaining.isEmpty { try await requester?.respond(.pending, counts: counts) }
     }
     await reader.finish()
   }
@@ -138,7 +141,16 @@ final class Transfer {
     do {
       try await peer.send(store)
       try await content.send(to: peer)
-      status = try await requester.status(of: store, from: peer)
+      var response = try await peer.receiveCommand()
+      // In a C-GET, C-CANCEL may come before the response.
+      if let requester, peer === requester.association, response.operation == .cancel {
+        try requester.note(response)
+        response = try await peer.receiveCommand()
+      }
+      guard let answer = response.status(answering: store), !response.hasData else {
+        throw Association.disorder
+      }
+      status = answer
     } catch {
       // Only an abort tells the peer that the object that it has got is incomplete.
       peer.abort()

@@ -4,12 +4,17 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Fetches the site's new DICOM objects into the cache, and renders the thumbnails of their series,
-/// because people open a study soon after it has arrived (docs/design/cache.md#new-studies).
+/// Fetches the site's new DICOM objects into the cache, with the priors and the thumbnails of their
+/// series, because people open a study soon after it has arrived
+/// (docs/design/cache.md#new-studies).
 final class Arrivals: Sendable {
   /// The changed objects that wait, with the time of their last change.
   private let changed = Locked<[ObjectID: Instant]>([:])
   private let budget: Locked<TokenBucket>
+  /// The units that a second or third prior must leave in the budget.
+  private let reserve: Int
+  /// The objects of priors that were fetched lately. Each embedding makes a series arrive again.
+  private let priors = Locked<[ObjectID: Instant]>([:])
   private let isEnabled: Bool
   private let news = Wakeup()
 
@@ -28,6 +33,7 @@ final class Arrivals: Sendable {
     let units = min(limits.arrivalBytes, limits.cacheBytes / 4) / Self.unitBytes
     budget = Locked(
       TokenBucket(capacity: units, perSecond: Double(units) / Self.refillSeconds, at: Instant.now))
+    reserve = units / 2
     isEnabled = units > 0
   }
 
@@ -60,16 +66,52 @@ final class Arrivals: Sendable {
     }
     guard !ids.isEmpty, user.cache.folder.isWritable, user.link.outage == nil else { return }
     let index = await user.currentIndex(timeout: user.limits.catchUpTimeout).index
+    var arrived: Set<SeriesID> = []
     var series: Set<SeriesID> = []
     for start in stride(from: 0, to: ids.count, by: CatalogueView.pageRows) {
       let page = Array(ids[start...].prefix(CatalogueView.pageRows))
       for case let object? in (try? await index.objects(page)) ?? [] where !Task.isCancelled {
-        guard (try? await fetch(object, at: user)) == true, object.common.metadata?.width ?? 0 > 0,
-          let id = SeriesID(object.common.seriesID)
+        let storedAt = Timestamp(milliseconds: object.common.storedAtMilliseconds)
+        guard object.hasAllFiles, storedAt + Self.newness > Runtime.clock.wallTime(),
+          object.common.site == user.site, let id = SeriesID(object.common.seriesID)
         else { continue }
-        series.insert(id)
+        let isFetched = (try? await fetch(object, at: user)) == true
+        guard object.common.metadata?.width ?? 0 > 0 else { continue }
+        arrived.insert(id)
+        if isFetched { series.insert(id) }
       }
     }
+    await prepareThumbnails(of: series, at: user)
+    await prepareThumbnails(of: fetchPriors(of: arrived, in: index, at: user), at: user)
+  }
+
+  /// Fetches the priors of new series, the best one of each first. Returns the series of which it
+  /// has fetched files.
+  private func fetchPriors(of series: Set<SeriesID>, in index: CatalogueIndex, at user: ImageUser)
+    async -> Set<SeriesID>
+  {
+    let finder = PriorFinder(CatalogueView(index: index, access: Self.access(at: user)))
+    var wanted: [(offset: Int, element: UInt32)] = []
+    for id in series.sorted() where !Task.isCancelled {
+      wanted += ((try? await finder.numbers(ofPriorsOf: id)) ?? []).enumerated()
+    }
+    priors.withLock { $0 = $0.filter { .now < $1 + .seconds(Self.refillSeconds) } }
+    var fetched: Set<SeriesID> = []
+    for (rank, number) in wanted.sorted(by: <) {
+      let ids = (try? await index.objects(ofSeries: number)) ?? []
+      for id in ids where !Task.isCancelled {
+        guard priors.withLock({ $0[id] == nil }) || !user.cache.folder.has(id),
+          let object = try? await index.objects([id])[0],
+          let isFetched = try? await fetch(object, keeping: rank == 0 ? 0 : reserve, at: user)
+        else { continue }
+        priors.withLock { $0[id] = .now }
+        if isFetched, let id = SeriesID(object.common.seriesID) { fetched.insert(id) }
+      }
+    }
+    return fetched
+  }
+
+  private func prepareThumbnails(of series: Set<SeriesID>, at user: ImageUser) async {
     for id in series.sorted() where !Task.isCancelled {
       let access = Self.access(at: user)
       guard let central = try? await CatalogueView.file(standingFor: id.bytes, access),
@@ -83,27 +125,30 @@ final class Arrivals: Sendable {
     CaseAccess(user: user, context: .background(seconds: 60), use: .filling)
   }
 
-  /// Fetches the list and the missing files of an object if it is new. Returns whether it has
-  /// fetched files.
-  private func fetch(_ object: CatalogueObject, at user: ImageUser) async throws -> Bool {
+  /// Fetches the list and the missing files of an object. Returns whether it has fetched files.
+  ///
+  /// - Parameter reserve: the units that must stay in the budget.
+  private func fetch(_ object: CatalogueObject, keeping reserve: Int = 0, at user: ImageUser)
+    async throws -> Bool
+  {
     let entry = object.common
     let access = Self.access(at: user)
-    let storedAt = Timestamp(milliseconds: entry.storedAtMilliseconds)
-    guard entry.site == user.site, object.hasAllFiles, access.admits(entry),
-      storedAt + Self.newness > Runtime.clock.wallTime(), let metadata = entry.metadata,
-      metadata.dicom != nil, metadata.fileBytes <= user.limits.wholeFileBytes
+    guard access.admits(entry), let metadata = entry.metadata, metadata.dicom != nil,
+      metadata.fileBytes <= user.limits.wholeFileBytes
     else { return false }
     // Only the list has the sizes, and it must not be fetched in vain. A change ends the records of
     // a cached object, but not its files.
     let pixels = min(UInt64(metadata.width) * UInt64(metadata.height), 1 << 28)
     let guess = Self.units(object.isPartial ? 2 * pixels : metadata.fileBytes) * object.visibleFiles
     let paid = user.cache.folder.has(object.id) ? 1 + object.visibleFiles / 32 : guess
-    guard spend(paid) else { return false }
+    guard spend(paid, keeping: reserve) else { return false }
     var missing: [FileID] = []
     var sizeBytes: UInt64 = 0
     for record in try await access.reader.records(of: object.id) {
       var lacking = record
-      lacking.files.removeAll { FileID($0.fileID).map(user.cache.hasContent) != false }
+      lacking.files.removeAll {
+        !object.isVisible($0.number) || FileID($0.fileID).map(user.cache.hasContent) != false
+      }
       if lacking.files.isEmpty { continue }
       for file in try await user.listing.entries(of: lacking) {
         guard let id = FileID(file.fileID), let size = file.metadata?.fileBytes else { continue }
@@ -111,7 +156,9 @@ final class Arrivals: Sendable {
         sizeBytes += size
       }
     }
-    guard !missing.isEmpty, spend(Self.units(sizeBytes) - paid) else { return false }
+    guard !missing.isEmpty, spend(Self.units(sizeBytes) - paid, keeping: reserve) else {
+      return false
+    }
     // A viewer waits for a file that is claimed, so claim few at a time.
     for start in stride(from: 0, to: missing.count, by: FetchBatch.maximumFiles / 4) {
       await user.readAhead.fetch(
@@ -123,11 +170,15 @@ final class Arrivals: Sendable {
   private static func units(_ bytes: UInt64) -> Int { max(1, Int(bytes / UInt64(unitBytes))) }
 
   /// Takes all these units from the budget, or none. Returns whether it had them.
-  private func spend(_ units: Int) -> Bool {
+  private func spend(_ units: Int, keeping reserve: Int) -> Bool {
     let now = Instant.now
     return budget.withLock { budget in
       var rest = budget
       guard (0..<max(0, units)).allSatisfy({ _ in rest.take(at: now) }) else { return false }
+      var left = rest
+      guard units <= 0 || (0..<reserve).allSatisfy({ _ in left.take(at: now) }) else {
+        return false
+      }
       budget = rest
       return true
     }

@@ -15,7 +15,7 @@ struct CaseRoutes {
 
   func list() async throws -> HTTPResponse {
     let parameters = try context.parameters(
-      Parameters.filters + ["limit", "after", "counts", "features", "apart"])
+      Parameters.filters + ["limit", "after", "counts", "features", "apart", "priors"])
     let after = try parameters.number("after", in: 1...UInt64.max) ?? 0
     let wantsCounts =
       try after == 0 && (parameters.text("counts") == nil || parameters.flag("counts"))
@@ -25,7 +25,8 @@ struct CaseRoutes {
       ListSeriesRequest(
         filter: try parameters.filter(),
         limit: UInt32(try parameters.number("limit", in: 1...(withFeatures ? 50 : 500)) ?? 50),
-        after: after, withCounts: wantsCounts, withFeatures: withFeatures, withApart: withApart),
+        after: after, withCounts: wantsCounts, withFeatures: withFeatures, withApart: withApart,
+        withPriors: try parameters.flag("priors")),
       showsGaps: true)
     var json: JSONObject = [
       "cases": .list(reply.series.map { CaseSummary($0).json(at: context.web) }),
@@ -84,24 +85,29 @@ struct CaseRoutes {
     return HTTPResponse(json: [
       "case": .object(row.json(at: context.web)),
       "labels": .list(widerLabels.map(\.json)),
-      "files": .list(
-        reply.files.map {
-          let metadata = $0.metadata ?? FileMetadata()
-          var file: JSONObject = [
-            "id": .string($0.fileID.hex),
-            "frames": JSONValue(metadata.width == 0 ? 0 : max(1, metadata.frames)),
-          ]
-          if let dicom = metadata.dicom { file["transfer_syntax"] = .string(dicom.transferSyntax) }
-          let labels = metadata.labels.filter { $0.level == .file }
-          if !labels.isEmpty { file["labels"] = .list(labels.map(\.json)) }
-          if let geometry = metadata.frameGeometry {
-            file["frame_order"] = .array(geometry.order.map { JSONValue($0 + 1) })
-            file["middle_frame"] = JSONValue(geometry.middles[0] + 1)
-          }
-          return file
-        }),
+      "files": .list(reply.files.map(Self.json)),
       "study": .list(study.map { CaseSummary($0).json(at: context.web, withReport: false) }),
     ])
+  }
+
+  /// Returns what a viewer needs to know about a file of a series.
+  static func json(of entry: FileEntry) -> JSONObject {
+    let metadata = entry.metadata ?? FileMetadata()
+    var file: JSONObject = [
+      "id": .string(entry.fileID.hex),
+      "frames": JSONValue(metadata.width == 0 ? 0 : max(1, metadata.frames)),
+    ]
+    if let dicom = metadata.dicom { file["transfer_syntax"] = .string(dicom.transferSyntax) }
+    let labels = metadata.labels.filter { $0.level == .file }
+    if !labels.isEmpty { file["labels"] = .list(labels.map(\.json)) }
+    if let geometry = metadata.frameGeometry {
+      file["frame_order"] = .array(geometry.order.map { JSONValue($0 + 1) })
+      file["middle_frame"] = JSONValue(geometry.middles[0] + 1)
+    }
+    if case let levels = metadata.sliceLevels, levels.contains(where: { $0 != nil }) {
+      file["levels"] = .array(levels.map { $0?.json ?? .null })
+    }
+    return file
   }
 }
 

@@ -51,6 +51,7 @@ struct Route: Sendable {
   private static let api: [Route] = [
     Route("GET /api/cases") { try await CaseRoutes(context: $0).list() },
     Route("GET /api/cases/{id}") { try await CaseRoutes(context: $0).describe() },
+    Route("GET /api/cases/{id}/priors") { try await PriorRoutes(context: $0).compare() },
     Route("POST /api/search") { try await SearchRoutes(context: $0).search() },
     Route("POST /api/queries") { try await SearchRoutes(context: $0).keep() },
     Route("GET /api/queries/{id}/preview") {

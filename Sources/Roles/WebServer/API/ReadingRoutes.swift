@@ -16,7 +16,7 @@ struct ReadingRoutes {
   /// Chooses the query among files. The body has the start of each, after its length (BE32).
   func middle() async throws -> HTTPResponse {
     let bytes = try await context.bodyBytes(maximum: Self.maximumBodyBytes, growth: 2)
-    let (ranked, series) = try await compute {
+    let (ranked, series, levels) = try await compute {
       var files: [QueryCandidate] = []
       var offset = 0
       var deflated = 0
@@ -37,10 +37,12 @@ struct ReadingRoutes {
         offset += 4 + count
       }
       let ranked = QueryCandidate.ranked(files)
-      return (ranked, ranked.first.map { QueryCandidate.series(of: $0, among: files) } ?? [])
+      let series = ranked.first.map { QueryCandidate.series(of: $0, among: files) } ?? []
+      return (ranked, series, series.map { SliceLevel(files[$0].place) })
     }
     return HTTPResponse(json: [
       "files": .array(ranked.map { JSONValue($0) }), "series": .array(series.map { JSONValue($0) }),
+      "levels": .array(levels.map { $0?.json ?? .null }),
     ])
   }
 }

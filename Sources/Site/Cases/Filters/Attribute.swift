@@ -60,7 +60,8 @@ package struct Attribute: Sendable {
   /// A number that changes with the declarations of the derived attributes, so that owners then
   /// read all stored series again.
   package static let versionOfRows = version(
-    of: derived + [respeltAge, mosaic, PictureSetup.device, PictureSetup.projection])
+    of: derived + [respeltAge, mosaic, PictureSetup.device, PictureSetup.projection]
+      + [Acquisition.attribute])
 
   /// A number that changes with any declaration, so that users' daemons then fill a new index.
   package static let versionOfIndex = version(of: all)

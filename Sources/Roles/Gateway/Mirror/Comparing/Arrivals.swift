@@ -29,15 +29,18 @@ final class Arrivals: Sendable {
     return try await body()
   }
 
-  func note(_ instanceUID: String, header: DataSet?, sizeBytes: UInt64, from title: String) {
+  /// Notes an object in the spool, and returns whether a C-MOVE has asked for it.
+  func note(_ instanceUID: String, header: DataSet?, sizeBytes: UInt64, from title: String) -> Bool
+  {
     let all = watches.withLock { $0 }
-    if all.isEmpty { return }
+    if all.isEmpty { return false }
     let series = header?.string(.seriesUID) ?? ""
     let uids = [instanceUID, series, header?.string(.studyUID) ?? ""]
     let own = all.filter { !$0.uids.isDisjoint(with: uids) }
     for watch in own { watch.arrived.withLock { $0[instanceUID] = series } }
     own.first?.remote.count(receivedBytes: sizeBytes)
     own.first?.remote.senders.withLock { _ = $0.insert(title) }
+    return !own.isEmpty
   }
 
   /// Delays the response for a fetched object, which slows the PACS down to the allowed rate.

@@ -1,0 +1,129 @@
+import Base
+import Cases
+import Catalogue
+import Messages
+import RPC
+import SiteRules
+
+/// Finds the priors of series and their common levels in the catalogue, for one call. It asks the
+/// masters nothing.
+final class PriorFinder {
+  private let view: CatalogueView
+  /// The series of the patient who was read last, with their numbers by their ids.
+  private var patient: (id: PatientID, series: [ComparedSeries], numbers: [[UInt8]: UInt32])?
+  private var pictures: [UInt32: SeriesPictures] = [:]
+
+  /// The most series of one patient that are considered, the latest first.
+  private static let maximumSeries = 5000
+  /// The most series whose pictures stay in memory.
+  private static let maximumPictured = 256
+
+  init(_ view: CatalogueView) { self.view = view }
+
+  func choice(for series: SeriesEntry, number: UInt32) async throws -> PriorChoice {
+    let others = try await self.series(of: PatientID(series.central?.patientID ?? []))
+    // The entry of a named file has no row of its patient.
+    let current =
+      others.first { $0.file.seriesID == series.central?.seriesID } ?? ComparedSeries(series)
+    return try await PriorRule.choose(for: current, among: others, at: view.access.user.site) {
+      guard let other = patient?.numbers[$0.file.seriesID] else { return false }
+      return try await pictures(of: number).showsSame(as: pictures(of: other))
+    }
+  }
+
+  /// Returns the catalogue's numbers of a series' priors, the best one first.
+  func numbers(ofPriorsOf id: SeriesID) async throws -> [UInt32] {
+    guard let row = try await row(of: id) else { return [] }
+    return try await choice(for: row.entry, number: row.number).priors.compactMap {
+      patient?.numbers[$0.seriesID]
+    }
+  }
+
+  /// Returns where a series shows what the series `id` does. Throws unless both are of one person.
+  func level(of series: SeriesEntry, number: UInt32, against id: SeriesID) async throws
+    -> LevelMatch
+  {
+    guard let anchor = try await row(of: id) else { throw CaseAccess.unavailable }
+    if anchor.number == number { return LevelMatch(.positions, millimetres: 0, isSure: true) }
+    let all = try await self.series(of: PatientID(anchor.entry.central?.patientID ?? []))
+    let current = ComparedSeries(anchor.entry)
+    guard let other = all.first(where: { $0.file.seriesID == series.central?.seriesID }),
+      current.isOfSamePerson(as: other)
+    else {
+      throw RPCError(
+        .invalidArgument,
+        "the series are of different patients, or staff have yet to decide whether they are")
+    }
+    let own = try await pictures(of: anchor.number)
+    let theirs = try await pictures(of: number)
+    let isOneKind = Set([current, other].map(\.file.metadata?.dicom?.modality)).count == 1
+    var match = own.level(in: theirs)
+    match.isSure = match.isSure && isOneKind
+    guard current.file.studyID == other.file.studyID, own.isParallel(to: theirs) else {
+      return match
+    }
+    // A study has one system of coordinates, unless the patient has got up between two series.
+    let hasMoved = match.isSure && abs(match.millimetres) > LevelMatcher.toleranceMillimetres
+    return hasMoved ? match : LevelMatch(.positions, millimetres: 0, isSure: true)
+  }
+
+  private func rows(of subject: Subject, limit: Int) async throws -> [SeriesRow] {
+    let condition = try await view.index.narrowed(Condition(SeriesFilter()), to: [subject])
+    var rows: [SeriesRow] = []
+    while rows.count < limit {
+      let page = try await view.index.series(
+        meeting: condition, after: rows.last?.position ?? 0, limit: CatalogueView.pageRows)
+      rows += page
+      if page.count < CatalogueView.pageRows { break }
+    }
+    return rows.filter { $0.entry.central.map(view.access.admits) == true }
+  }
+
+  private func row(of id: SeriesID) async throws -> SeriesRow? {
+    try await rows(of: .series(id), limit: 1).first
+  }
+
+  private func series(of id: PatientID?) async throws -> [ComparedSeries] {
+    guard let id else { return [] }
+    if let patient, patient.id == id { return patient.series }
+    let rows = try await rows(of: .patient(id), limit: Self.maximumSeries)
+    let series = try await compute { rows.map { ComparedSeries($0.entry) } }
+    let numbers = rows.map { ($0.entry.central?.seriesID ?? [], $0.number) }
+    patient = (id, series, Dictionary(numbers) { first, _ in first })
+    return series
+  }
+
+  private func pictures(of number: UInt32) async throws -> SeriesPictures {
+    if let known = pictures[number] { return known }
+    var found: [SeriesPictures.Picture] = []
+    try await view.forEachObject(ofSeries: [number]) { [index = view.index] in
+      try await index.pictures(of: $0.id)
+    } _: { object, entries in
+      let levels = entries.isEmpty ? [] : object.sliceLevels
+      found += entries.map { entry in
+        let at = object.isPartial ? Int(entry.file) : Int(entry.frame)
+        return SeriesPictures.Picture(entry, at: at < levels.count ? levels[at] : nil)
+      }
+      return object.visibleFiles
+    }
+    if pictures.count >= Self.maximumPictured { pictures = [:] }
+    let made = SeriesPictures(found)
+    pictures[number] = made
+    return made
+  }
+}
+
+extension ListSeriesRequest {
+  /// Throws if the request asks for priors or levels that this view cannot give.
+  func checkPriors(at user: ImageUser) throws(RPCError) {
+    guard withPriors || !levelsAgainst.isEmpty else { return }
+    guard user.mainIndex == nil, !isAboutFiles else {
+      throw RPCError(
+        .permissionDenied,
+        "priors need the role reader: pseudonymised cases do not say who is the same person")
+    }
+    guard levelsAgainst.isEmpty || Subject(levelsAgainst)?.level == .series else {
+      throw RPCError(.invalidArgument, "levels need the id of a series")
+    }
+  }
+}
