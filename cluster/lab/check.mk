@@ -100,6 +100,11 @@ viewing: python ## test the cache, a lost link and the traffic of viewing; SERIE
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/viewing
 
+priors: python ## test priors, levels, pictures and handing over; DATA= SERIES= STEPS=short
+	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/priors
+
 archive: python ## test undo, alarms, leaving, guides, APIs; ARGUMENTS=--vendors=DIR STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) $(if $(filter short,$(STEPS)),,nftables)
 	@$(PROGRAMS)

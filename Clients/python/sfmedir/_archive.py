@@ -23,6 +23,7 @@ from sfmedir._findings import Findings
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
+from sfmedir._priors import Priors
 from sfmedir._review import Review
 from sfmedir._tables import Cases, case_table, content_of, feature_table, label_rows, read_manifest
 from sfmedir._upload import COLUMNS, Upload, digest
@@ -74,6 +75,7 @@ class Archive:
     def __init__(self, connection: Connection):
         self._http = connection
         self.patients = Patients(connection)
+        self.priors = Priors(connection, self._id, self._table)
         self.review = Review(connection)
         self.findings = Findings(connection)
         self.person: dict[str, Any] = connection.retrying(

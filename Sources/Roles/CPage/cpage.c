@@ -101,6 +101,24 @@ static const struct {
     {"forecast.js", (const unsigned char[]){
 #embed "../WebServer/Page/forecast.js" suffix(, 0)
     }},
+    {"finder.js", (const unsigned char[]){
+#embed "../WebServer/Page/finder.js" suffix(, 0)
+    }},
+    {"levels.js", (const unsigned char[]){
+#embed "../WebServer/Page/levels.js" suffix(, 0)
+    }},
+    {"marks.js", (const unsigned char[]){
+#embed "../WebServer/Page/marks.js" suffix(, 0)
+    }},
+    {"panes.js", (const unsigned char[]){
+#embed "../WebServer/Page/panes.js" suffix(, 0)
+    }},
+    {"priors.js", (const unsigned char[]){
+#embed "../WebServer/Page/priors.js" suffix(, 0)
+    }},
+    {"visits.js", (const unsigned char[]){
+#embed "../WebServer/Page/visits.js" suffix(, 0)
+    }},
     {"linking.js", (const unsigned char[]){
 #embed "../WebServer/Page/linking.js" suffix(, 0)
     }},

@@ -22,6 +22,7 @@ import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
 import { countDoubts, patients } from "/patients.js";
+import { priors } from "/priors.js";
 import { countReview } from "/review-parts.js";
 import { review } from "/review.js";
 import { forgetPictures } from "/stack.js";
@@ -36,6 +37,7 @@ const VIEWS = new Map(
     study: subject,
     search,
     case: single,
+    priors,
     lists,
     list,
     patients,

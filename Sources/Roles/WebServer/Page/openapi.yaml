@@ -138,6 +138,7 @@ paths:
          {name: apart, in: query, schema: {type: boolean},
           description: "Whether the first page of a search by words has `apart`. By default as `counts`."},
          {name: features, in: query, schema: {type: boolean}, description: "Add what searches compare. The limit is then 50."},
+         {name: priors, in: query, schema: {type: boolean}, description: "Add `priors` to each case. Not for researchers."},
          {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
           description: The `next` of the previous page.}]
       responses:
@@ -193,7 +194,7 @@ paths:
                   case: *case
                   study: *cases
                   labels: {<<: *label_list, description: "The labels of patient, study and series, with their levels."}
-                  files:
+                  files: &case_files
                     type: array
                     items:
                       type: object
@@ -205,6 +206,55 @@ paths:
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
                         middle_frame: {type: integer, description: "The central frame of an enhanced object, from 1."}
                         labels: {<<: *label_list, description: The file's own labels.}
+                        levels: &slice_levels
+                          type: array
+                          description: For each frame its distance from the patient's origin along its normal, which points to the left, back or head. Null without a position.
+                          items:
+                            type: [object, "null"]
+                            properties: {millimetres: {type: number}, normal: {type: array, items: {type: number}}}
+  /api/cases/{id}/priors:
+    get:
+      operationId: getPriors
+      summary: A case beside the earlier series of the same person that fit it; not for researchers
+      description: A study, or the latest study of a patient, stands for its largest series that has a prior.
+      parameters:
+        [*path_id,
+         {name: with, in: query, schema: {type: array, maxItems: 3, items: *id},
+          description: "Series to compare instead of the priors. Those of another person are refused."},
+         {name: frame, in: query, schema: {type: integer, minimum: 1, maximum: 1000000},
+          description: "The frame of the case's `file_id` whose level is looked up. By default the middle one."}]
+      responses:
+        <<: *problems
+        "200":
+          description: If nothing fits, `compared` is empty, and the case's `no_prior` says why.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [case, files, compared]
+                properties:
+                  case: *case
+                  files: *case_files
+                  compared:
+                    type: array
+                    description: The priors, the best one first.
+                    items:
+                      type: object
+                      required: [case, files, level]
+                      properties:
+                        case: *case
+                        files: *case_files
+                        level:
+                          type: [object, "null"]
+                          description: Null if the series have no parallel slices with positions.
+                          required: [offset_millimetres, basis, sure]
+                          properties:
+                            offset_millimetres: {type: number, description: "Add it to a level of the case to get the same place here."}
+                            basis: {enum: [positions, embeddings, descriptors], description: "What the offset was found by."}
+                            sure: {type: boolean, description: "If false, the offset may be far off."}
+                            file_id: {<<: *id, description: "The slice at the level of the case's `file_id`."}
+                            frame: {type: integer, description: "The frame of that slice, from 1."}
+                            distance_millimetres: {type: number, description: "How far that slice is from the level. It is large if the series ends before it."}
   /api/cases/{id}/history:
     get:
       operationId: getHistory
@@ -447,7 +497,7 @@ paths:
           description: The files to try as the query, counted from 0, the best one first. `series` has all slices around that one, in anatomical order.
           content:
             application/json:
-              schema: {type: object, required: [files, series], properties: {files: &indices {type: array, items: {type: integer}}, series: *indices}}
+              schema: {type: object, required: [files, series], properties: {files: &indices {type: array, items: {type: integer}}, series: *indices, levels: {<<: *slice_levels, description: The level of each file of `series`.}}}
   /api/tables:
     post:
       operationId: readTable
@@ -1095,6 +1145,24 @@ components:
         bytes: {type: integer, description: "The size of all files of the series."}
         labels: *label_values
         report: {type: string, description: Not in results and lists.}
+        priors:
+          type: array
+          description: If requested, up to three earlier series of the same person that fit, the best one first.
+          items:
+            type: object
+            required: [id, study_id, date, differences]
+            properties:
+              id: *id
+              study_id: *id
+              date: {type: string, description: YYYY-MM-DD}
+              differences: {type: array, items: {type: string}, description: 'Such as "without contrast".'}
+        no_prior:
+          type: [object, "null"]
+          description: Why `priors` is empty.
+          properties:
+            reason: {enum: [first_study, nothing_fits, no_scan, no_date, undecided, other_site]}
+            detail: {type: string}
+        open_doubt: {type: boolean, description: "With `priors`: staff have yet to decide which studies are of this person."}
         clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
         verdicts: {type: array, items: {enum: [affirmed, suspected, denied, unknown]}, description: One for each of `clauses`.}
         reason: {enum: [suspected, unknown, related], description: "Only in `apart`: why the case is no match."}
