@@ -96,7 +96,7 @@ extension ListSeriesRequest {
       (!withPriors || $0.priors != nil) && (levelsAgainst.isEmpty || $0.level != nil)
     }
     guard isAnswered else {
-      throw RPCError(.unimplemented, "the user's daemon knows no priors; upgrade it")
+      throw RPCError(.failedPrecondition, "the user's daemon knows no priors; upgrade it")
     }
   }
 }

@@ -12,6 +12,7 @@ const SPECIAL_LABELS = [
   "diagnosis_source",
   "diagnosis_date",
   "diagnosis_withdrawn",
+  "measurement",
 ];
 
 export const LITERAL = "The report is in a language without word lists, and may deny the words.";

@@ -19,6 +19,7 @@ import {
 import { FILTERS, Filters, only, uncomparedText } from "/filters.js";
 import { groupNote, offersFindings } from "/findings.js";
 import { Linking } from "/linking.js";
+import { drawable, marksOf } from "/marks.js";
 import { Stack, windowOfCT, windowText, withQuery } from "/stack.js";
 import { KEYS, Viewer } from "/viewer.js";
 
@@ -175,9 +176,7 @@ class Reading {
     Object.assign(found, series.case);
     if (this.shown !== found) return series;
     this.study = series.study.filter((other) => other.width > 0);
-    this.marks = series.files.flatMap(({ id, labels = [] }) =>
-      labels.flatMap((one) => (one.frame || one.box ? { ...one, source: `files/${id}` } : [])),
-    );
+    this.marks = marksOf(series.files);
     this.describe();
     return series;
   }
@@ -207,6 +206,7 @@ class Reading {
       h("b", item.title),
       study.length > 1 ? picker : h("span", !item.isHidden && description(shown)),
     );
+    this.viewer.setMarks(item.isHidden ? [] : drawable(marks));
     const onReveal = () => {
       item.isHidden = false;
       this.describe();

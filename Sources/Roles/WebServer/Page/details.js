@@ -16,6 +16,7 @@ import { askToRemove, offerUndo, showHistory, undoCommand } from "/changes.js";
 import { ask, button, field, h, joined, link } from "/dom.js";
 import { attributes } from "/filters.js";
 import { askToSave } from "/lists.js";
+import { askToKeep, boxOf, mayKeep } from "/marks.js";
 
 // `found` has a `report` once its series has been fetched. `entry` is that of a list. `marks` are
 // the labels that have a frame or a box.
@@ -26,6 +27,12 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
     return !isHidden && id && text && h("a", { href: link(`${level}/${id}`) }, text);
   };
   const leave = () => (location.hash = link(`study/${found.study_id}`));
+  const hasPriors = found.own && !!found.modality && !isHidden && !session.isResearcher();
+  const compare = () => {
+    const { source, frame } = viewer.slice;
+    location.hash = link(`priors/${source.slice(6)}`, frame > 1 ? { frame } : {});
+  };
+  const keep = () => askToKeep(viewer, found, onChange);
   const facts = [
     ["Similarity", found.likeness && `${found.likeness} (${found.similarity} of 100)`],
     ["Finding", found.clause && [found.group, ": ", h("q", found.clause)]],
@@ -71,7 +78,7 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
         "dl",
         facts.map(([name, text]) => [h("dt", name), h("dd", text)]),
       ),
-      !isHidden && marks.length > 0 && [h("h3", "Marks"), markButtons(marks, viewer)],
+      !isHidden && marks.length > 0 && [h("h3", "Marks"), markButtons(marks, viewer, hasPriors)],
       found.clauses && [h("h3", "Found"), quotes(found).map((quote) => h("p", quote))],
       found.searched_literally && h("p.literal", LITERAL),
       !isHidden &&
@@ -89,6 +96,8 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
       "div.actions",
       button("Search from here", () => viewer.search(), { id: "from-here", className: "primary" }),
       button("Save to a list", () => askToSave(viewer.slice), { id: "save" }),
+      !onSteer && hasPriors && button("Compare with prior", compare, { id: "with-prior" }),
+      !onSteer && !isHidden && mayKeep(found) && button("Keep mark", keep, { id: "keep-mark" }),
       found.own &&
         !isHidden &&
         session.has("uploader") &&
@@ -111,13 +120,16 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
   ];
 }
 
-function markButtons(marks, viewer) {
-  const chip = (mark) =>
-    button(h("span", `${mark.key} ${mark.value}`), () => viewer.showMark(mark), {
-      className: "chip",
-      title: "Show it in the picture",
-    });
-  return h("div.chips.marks", marks.map(chip));
+function markButtons(marks, viewer, hasPriors) {
+  const row = ({ kind, source, frame, points, text }, find) => {
+    const show = () => viewer.showMark({ source, frame, box: kind === "box" ? boxOf(points) : null });
+    const href = link(`priors/${source.slice(6)}`, { find });
+    return [
+      button(h("span", text), show, { className: "chip", title: "Show it in the picture" }),
+      hasPriors && points.length > 0 && h("a", { href }, "Find in prior"),
+    ];
+  };
+  return h("div.chips.marks", marks.map(row));
 }
 
 // Saves a box on a stored file with its label. For a box that has one, it changes or removes that.

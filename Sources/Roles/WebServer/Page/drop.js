@@ -155,7 +155,8 @@ async function middleSlices(all, signal) {
   const options = { file: new Blob(parts), signal };
   const ranked = await retrying(() => request("POST", "middle", options), signal);
   const tried = ranked.files.slice(0, QUERY_ATTEMPTS).map((at) => files[at]);
-  if (count === all.length) return { tried, series: ranked.series.map((at) => files[at]) };
+  const { levels } = ranked;
+  if (count === all.length) return { tried, series: ranked.series.map((at) => files[at]), levels };
   // A sample lacks slices, so the folder of its best file is read again.
   const near = all.filter((file) => folderOf(file) === folderOf(tried[0] ?? file));
   return near.length < all.length ? middleSlices(near, signal) : { tried, series: [] };
@@ -166,14 +167,14 @@ async function searchWith(files, node, body) {
   node.addEventListener("close", () => stop.abort());
   fill(body, loading("Sending the query"));
   let problem;
-  const { tried, series } = await middleSlices(files, stop.signal).catch((error) => {
+  const { tried, series, levels } = await middleSlices(files, stop.signal).catch((error) => {
     problem = error;
     return { tried: [] };
   });
   for (const file of tried) {
     try {
       const id = await keepQuery(file, stop.signal);
-      rememberDropped(series, file, `queries/${id}`);
+      rememberDropped(series, file, `queries/${id}`, levels);
       node.close();
       location.hash = link("search", { query: id });
       return;

@@ -121,6 +121,8 @@ export class Filters {
       const [title, text] = words(filter, value);
       groups.set(title, [...(groups.get(title) ?? []), this.chip(filter, value, text, cases)]);
     }
+    // Each kept measurement has another value.
+    if (!this.parameters.has("label")) groups.delete("Measurement");
     if (groups.get("Site")?.length === 1 && !this.parameters.has("site")) groups.delete("Site");
     return [
       [...groups].map(([title, chips]) => h("section", h("h3", title), h("div.chips", chips))),

@@ -147,16 +147,19 @@ export function subject({ id, signal }) {
   const element = h("div.sheet.broad");
   const filters = new URLSearchParams({ within: id });
   const isPatient = id.startsWith("c");
+  let priors = session.isResearcher() ? null : true;
 
   async function load() {
     fill(element, loading("Loading"));
     try {
       const cases = [];
-      for await (const page of pages(filters, 500, signal)) {
+      for await (const page of pages(changed(filters, { priors }), 500, signal)) {
         if (cases.push(...page.cases) >= SORTED_CASES) return show(cases, page.next);
       }
       show(cases);
     } catch (error) {
+      // During an upgrade, the user's daemon may know no priors yet.
+      if (error.status === 409 && priors) return load((priors = null));
       fill(element, failed("The studies cannot be listed", error, load));
     }
   }

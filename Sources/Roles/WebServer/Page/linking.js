@@ -1,5 +1,6 @@
 // Lets the viewers of a query and a result follow each other.
 import { button, h } from "/dom.js";
+import { linkedIndex } from "/levels.js";
 
 // The reader's choice outlasts a search.
 const linked = new Set(["Window"]);
@@ -12,7 +13,7 @@ const COPIES = {
     to.viewport.setWindow(from.hounsfieldWindow);
   },
   Zoom: ({ viewport: { scale, x, y } }, to) => Object.assign(to.viewport, { scale, x, y }).draw(),
-  Scroll: (from, to) => to.go(to.foundIndex + from.index - from.foundIndex),
+  Scroll: (from, to) => to.go(linkedIndex(from, to)),
 };
 
 export class Linking {

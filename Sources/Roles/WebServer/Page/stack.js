@@ -63,9 +63,9 @@ export async function withQuery(id, attempt) {
 let dropped = [];
 
 // A slice gets its source from `keep()`, which sends its file when it is first needed.
-export function rememberDropped(files, query, source) {
-  dropped = files.map((file) => {
-    const slice = { source: file === query ? source : null, frame: 0 };
+export function rememberDropped(files, query, source, levels) {
+  dropped = files.map((file, at) => {
+    const slice = { source: file === query ? source : null, frame: 0, place: levels?.[at] };
     slice.keep = async () => {
       slice.source ??= `queries/${await keepQuery(file)}`;
     };
@@ -129,12 +129,12 @@ export class Stack {
   // From the answer to GET /api/cases/ID.
   static ofCase({ files }) {
     // A file can claim any number of frames.
-    const all = files.flatMap(({ id, frames, frame_order: order, middle_frame: middle, places }) =>
+    const all = files.flatMap(({ id, frames, frame_order: order, middle_frame: middle, levels }) =>
       Array.from({ length: Math.min(frames, 10_000) }, (_, at) => ({
         source: `files/${id}`,
         frame: order?.[at] ?? at + 1,
         middle,
-        place: places?.[at],
+        place: levels?.[order ? order[at] - 1 : at],
       })),
     );
     return new Stack(all);

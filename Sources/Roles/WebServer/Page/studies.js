@@ -13,6 +13,7 @@ import {
 } from "/cases.js";
 import { button, h, joined, link, table } from "/dom.js";
 import { moveButton } from "/patients.js";
+import { doubtNote, visitLine } from "/visits.js";
 
 const distinct = (study, read) => [...new Set(study.map(read).filter(Boolean))];
 const reports = (study) => distinct(study, ({ report }) => report);
@@ -133,9 +134,10 @@ export function timeline(studies, selection) {
         moveButton(first, heading),
         viewerButton(study),
       ),
+      visitLine(study),
       cards(study, selection),
       reports(study).map((report) => h("div", h("h3", "Report"), h("p.report", report))),
     );
   };
-  return studies.map(section);
+  return [studies.flat().some((one) => one.open_doubt) && doubtNote(), studies.map(section)];
 }
