@@ -158,7 +158,8 @@ class Orthanc(Side):
             ready=lambda: listens(port) and listens(self.dicom_port),
         )
         self.pids = {"orthanc": process.pid}
-        super().__init__(f"http://{HOST}:{port}/dicom-web", {})
+        self.root = f"http://{HOST}:{port}/dicom-web"
+        super().__init__(self.root, {})
 
     def _path(self, series: str) -> str:
         [found] = json.loads(self.request("POST", "tools/lookup", body=series))
