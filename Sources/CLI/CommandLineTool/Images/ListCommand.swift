@@ -35,8 +35,9 @@ struct ListCommand: ClusterCommand {
       file_id and central_file_id (both its central file), site, collections, files, slices, \
       bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
       accession, study_uid, series_uid, \(Self.furtherKeys)with --text clauses, \
-      verdicts and searched_literally, with --priors priors (id, study_id, date, differences), \
-      no_prior (reason, detail) and open_doubt, and then a line {"type":"file"} for each of its files \
+      verdicts and searched_literally, with --priors priors (id, study_id, date, \
+      differences), no_prior (reason, detail) and open_doubt, and \
+      then a line {"type":"file"} for each of its files \
       with file_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
       frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \

@@ -78,7 +78,8 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
         "dl",
         facts.map(([name, text]) => [h("dt", name), h("dd", text)]),
       ),
-      !isHidden && marks.length > 0 && [h("h3", "Marks"), markButtons(marks, viewer, hasPriors)],
+      !isHidden &&
+        marks.length > 0 && [h("h3", "Marks"), markButtons(marks, viewer, hasPriors)],
       found.clauses && [h("h3", "Found"), quotes(found).map((quote) => h("p", quote))],
       found.searched_literally && h("p.literal", LITERAL),
       !isHidden &&
@@ -122,7 +123,8 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
 
 function markButtons(marks, viewer, hasPriors) {
   const row = ({ kind, source, frame, points, text }, find) => {
-    const show = () => viewer.showMark({ source, frame, box: kind === "box" ? boxOf(points) : null });
+    const box = kind === "box" ? boxOf(points) : null;
+    const show = () => viewer.showMark({ source, frame, box });
     const href = link(`priors/${source.slice(6)}`, { find });
     return [
       button(h("span", text), show, { className: "chip", title: "Show it in the picture" }),

@@ -239,13 +239,14 @@ class Comparison {
     const section = (pane) => {
       const { found, marks } = pane;
       const fit = current.priors?.find(({ id }) => id === found.id);
+      const differences = fit?.differences.join(", ");
       const isOwn = found.study_id === current.study_id;
       const isRepeated = panes.all.find((one) => one.found.study_id === found.study_id) !== pane;
       return h(
         "section.prior-facts",
         h("h2", pane.heading),
         h("p.muted", joined(!isOwn && interval(found.date, current.date), found.study_description)),
-        fit && fit.differences.length > 0 && h("p.literal", `Differs: ${fit.differences.join(", ")}`),
+        differences && h("p.literal", `Differs: ${differences}`),
         !fit && !isOwn && h("p.literal", "Chosen by you, not as a fitting prior"),
         diagnosis(found) && h("p.prior-diagnosis", diagnosis(found)),
         marks.length > 0 && [h("h3", "Marks"), marks.map((mark) => this.markRow(pane, mark))],
