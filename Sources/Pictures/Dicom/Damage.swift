@@ -45,10 +45,16 @@ extension DicomObject {
     if family == DicomUID.documentFamily, !isPrefix, !hasWholeDocument {
       return "the document is missing or cut off"
     }
-    let isImage =
-      Self.imageFamilies.contains(family ?? 0) || Self.imageClasses.contains(classUID)
-      || classUID == Self.dose && dataSet.integer(.rows) != nil
-    return isImage && !Self.withoutPixels.contains(classUID) ? "the image has no pixels" : nil
+    let hasGrid = classUID == Self.dose && dataSet.integer(.rows) != nil
+    return hasGrid || Self.isImage(classUID: classUID) ? "the image has no pixels" : nil
+  }
+
+  /// Whether each object of this storage class must have pixels.
+  package static func isImage(classUID: String) -> Bool {
+    let isListed =
+      imageFamilies.contains(DicomUID.storageFamily(of: classUID) ?? 0)
+      || imageClasses.contains(classUID)
+    return isListed && !withoutPixels.contains(classUID)
   }
 
   /// Checks a DICOM file that is too large for memory for missing parts, such as pixels. Returns a

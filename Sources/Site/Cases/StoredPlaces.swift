@@ -52,6 +52,14 @@ extension SlicePlaces {
 }
 
 extension FileMetadata {
+  /// Why the file is damaged or its pixels cannot be decoded, or an empty text.
+  package var defect: String {
+    guard damage.isEmpty, width == 0, DicomObject.isImage(classUID: dicom?.classUid ?? "") else {
+      return damage
+    }
+    return noCase.isEmpty ? "it has no usable picture" : noCase
+  }
+
   /// Where the file lies in the patient, for ordering the slices of a series. A file with several
   /// frames counts as one slice.
   public var filePlace: SlicePlace {

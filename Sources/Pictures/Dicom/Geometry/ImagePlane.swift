@@ -42,13 +42,8 @@ package struct SliceAxes {
   /// Reads the orientation and position of the frame with this index, from 0. Returns nil if the
   /// frame has no valid orientation, or if its modality makes no sections, such as radiography.
   package init?(of set: DataSet, frame: Int) {
-    let groups =
-      set.items(.frameGroups).dropFirst(frame).prefix(1) + set.items(.sharedGroups).prefix(1)
-    func numbers(_ tag: DicomTag, inMacro macro: DicomTag) -> [Double] {
-      let holders = groups.compactMap { $0.items(macro).first } + [set]
-      return holders.map { $0.numbers(tag) }.first { !$0.isEmpty } ?? []
-    }
-    let cosines = numbers(DicomTag(0x0020, 0x0037, .ds), inMacro: DicomTag(0x0020, 0x9116, .sq))
+    let attributes = FrameAttributes(of: set, frame: frame)
+    let cosines = attributes.cosines
     guard cosines.count == 6, !Self.projections.contains(set.string(.modality) ?? "") else {
       return nil
     }
@@ -62,7 +57,7 @@ package struct SliceAxes {
     right = Array(cosines[..<3])
     down = Array(cosines[3...])
     normal = product.map { $0 / length }
-    let corner = numbers(DicomTag(0x0020, 0x0032, .ds), inMacro: DicomTag(0x0020, 0x9113, .sq))
+    let corner = attributes.corner
     millimetres = corner.count == 3 ? zip(corner, normal).map(*).reduce(0, +) : nil
   }
 }

@@ -18,7 +18,7 @@ public struct SeriesGeometry: Sendable {
   public let order: [Int]
 
   /// The distance below which two slices have the same position.
-  private static let toleranceMicrometres = 5
+  private static let toleranceMicrometres = 5.0
   private static let keySpacingMicrometres = 15_000.0
   /// The number of a stack's volumes that get key slices.
   private static let keyVolumes = 4
@@ -67,6 +67,24 @@ public struct SeriesGeometry: Sendable {
   /// The index of the middle slice of each volume (a set of parallel slices at different positions)
   /// of the series. The volume with the most slices comes first.
   public var middles: [Int] { largestFirst.map { $0[$0.count / 2] } }
+
+  /// Describes the slices that the series lacks, as far as its places show them.
+  public var missingSlices: [String] {
+    stacks.filter { places[$0[0][0]].position != nil }.flatMap { stack in
+      let marks = stack[0].map {
+        SliceGap.Mark(
+          millimetres: Double(places[$0].position?.micrometres ?? 0) / 1000,
+          number: places[$0].instanceNumber == 0 ? nil : Int(places[$0].instanceNumber))
+      }
+      let lacking = stack.map { stack[0].count - $0.count }.filter {
+        SliceGap.isNearlyWhole(lacking: $0, of: stack[0].count)
+      }
+      return SliceGap.all(among: marks).map(\.description)
+        + lacking.prefix(1).map {
+          "one of \(stack.count) volumes lacks \($0) of \(stack[0].count) slices"
+        }
+    }
+  }
 
   /// Chooses the key slices, which represent the series in searches, and returns their indices,
   /// ascending.
@@ -147,18 +165,11 @@ public struct SeriesGeometry: Sendable {
   /// - Parameter slices: parallel, or all without a position; by their instance numbers.
   private static func stack(of slices: [Int], _ places: [SlicePlace]) -> Stack {
     guard places[slices[0]].position != nil else { return [slices] }
-    func depth(_ rank: Int) -> Int { Int(places[slices[rank]].position?.micrometres ?? 0) }
     func turn(_ rank: Int) -> (UInt32, Int) { (places[slices[rank]].repetition, rank) }
-    var rest = slices.indices.sorted { depth($0) < depth($1) }[...]
-    var ranks: [[Int]] = []
-    while let lowest = rest.first {
-      let level = rest.prefix { depth($0) - depth(lowest) < toleranceMicrometres }
-      rest = rest.dropFirst(level.count)
-      for (volume, rank) in level.sorted(by: { turn($0) < turn($1) }).enumerated() {
-        if volume == ranks.count { ranks.append([]) }
-        ranks[volume].append(rank)
-      }
-    }
+    let levels = SliceLevels(
+      depths: slices.map { Double(places[$0].position?.micrometres ?? 0) },
+      tolerance: toleranceMicrometres)
+    let ranks = SliceLevels.volumes(of: levels.slices.map { $0.sorted { turn($0) < turn($1) } })
     // Begin at the end at which the scanner has begun.
     let isDescending = ranks[0][0] > ranks[0][ranks[0].count - 1]
     return ranks.map { (isDescending ? $0.reversed() : $0).map { slices[$0] } }

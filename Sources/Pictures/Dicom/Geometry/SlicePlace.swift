@@ -57,8 +57,7 @@ public struct SlicePlace: Sendable, Equatable {
     func number(_ tag: DicomTag, bits: UInt32) -> UInt32? {
       set.integer(tag).map { min(UInt32(clamping: $0), 1 << bits - 1) }
     }
-    let type = set.string(.imageType)?.split(separator: "\\").dropFirst(2) ?? []
-    let part = type.lazy.compactMap { Self.complexParts[$0] }.first ?? 0
+    let part = Self.complexPart(inImageType: set.string(.imageType)) ?? 0
     let echo = number(.echoNumber, bits: 8) ?? 0
     let time = number(.temporalPosition, bits: 22) ?? number(.acquisitionNumber, bits: 22) ?? 0
     self.init(
@@ -82,7 +81,12 @@ public struct SlicePlace: Sendable, Equatable {
     }
   }
 
-  private static let complexParts: [Substring: UInt32] = [
+  /// Returns 1 for a phase, 2 for a real and 3 for an imaginary part, and otherwise nil.
+  static func complexPart(inImageType type: String?) -> UInt32? {
+    type?.split(separator: "\\").dropFirst(2).lazy.compactMap { complexParts[$0] }.first
+  }
+
+  static let complexParts: [Substring: UInt32] = [
     "P": 1, "PHASE": 1, "R": 2, "REAL": 2, "I": 3, "IMAGINARY": 3,
   ]
 
@@ -95,7 +99,7 @@ public struct SlicePlace: Sendable, Equatable {
 }
 
 extension DicomTag {
-  fileprivate static let echoNumber = DicomTag(0x0018, 0x0086, .is)
-  fileprivate static let acquisitionNumber = DicomTag(0x0020, 0x0012, .is)
-  fileprivate static let temporalPosition = DicomTag(0x0020, 0x0100, .is)
+  static let echoNumber = DicomTag(0x0018, 0x0086, .is)
+  static let acquisitionNumber = DicomTag(0x0020, 0x0012, .is)
+  static let temporalPosition = DicomTag(0x0020, 0x0100, .is)
 }

@@ -92,6 +92,8 @@ struct CaseRoutes {
             "frames": JSONValue(metadata.width == 0 ? 0 : max(1, metadata.frames)),
           ]
           if let dicom = metadata.dicom { file["transfer_syntax"] = .string(dicom.transferSyntax) }
+          let damage = $0.problem.isEmpty ? metadata.defect : $0.problem
+          if !damage.isEmpty { file["damage"] = .string(damage) }
           let labels = metadata.labels.filter { $0.level == .file }
           if !labels.isEmpty { file["labels"] = .list(labels.map(\.json)) }
           if let geometry = metadata.frameGeometry {
@@ -101,7 +103,17 @@ struct CaseRoutes {
           return file
         }),
       "study": .list(study.map { CaseSummary($0).json(at: context.web, withReport: false) }),
+      "left_out": .list(try await leftOut(ofSeries: row.file.seriesID)),
     ])
+  }
+
+  /// Counts the files of a series that a researcher does not get, by their causes.
+  private func leftOut(ofSeries id: [UInt8]) async throws -> [JSONObject] {
+    guard context.site.person.isResearcher, !id.isEmpty else { return [] }
+    let request = ListSeriesRequest(ids: [id], withOmissions: true)
+    let omissions = try await context.site.with(purpose: .research).list(request).omissions
+    return Dictionary(omissions.map { ($0.cause, $0.files) }, uniquingKeysWith: +)
+      .sorted(by: <).map { ["cause": .string($0), "files": JSONValue($1)] }
   }
 }
 
