@@ -77,6 +77,7 @@ import Testing
     #expect(files(twice) == [[0, 1, 2]] && twice.remarks[0].hasPrefix("3 slices are copies"))
     let blank = try plan(stack(3) + stack(3, first: 4), contents: [0, 1, 2, 0, 3, 4])[0]
     #expect(files(blank) == [[0, 1, 2], [3, 4, 5]] && blank.remarks.isEmpty)
+    #expect(try plan(stack(2) + stack(2, first: 3), contents: [0, 0, 0, 0])[0].volumes.count == 2)
   }
 
   @Test func differentPicturesThatNothingTellsApartAreAFault() throws {
@@ -112,9 +113,11 @@ import Testing
   }
 
   @Test func unevenStepsOfTheScannerCostOnlyTheAffine() throws {
-    let thick = [8.0, 12, 16].enumerated().map { slice(at: $1, 10 + 2 * $0, [Self.thickness: "4"]) }
+    let thicker = [Self.thickness: "4", .imageType: "ORIGINAL"]
+    let thick = [8.0, 12, 16].enumerated().map { slice(at: $1, 10 + 2 * $0, thicker) }
     for sets in [stack(3) + thick, stack(3) + [slice(at: 8, 4)]] {
       let found = try plan(sets)[0]
+      #expect(found.slices.count == sets.count)
       #expect(found.faults.isEmpty && found.sliceStep == nil && found.problem.contains("uneven"))
     }
   }

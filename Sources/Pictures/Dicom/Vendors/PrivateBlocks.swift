@@ -8,6 +8,7 @@ struct PrivateBlocks {
     static let siemens = Self(group: 0x0019, name: "SIEMENS MR HEADER")
     static let siemensHeader = Self(group: 0x0029, name: "SIEMENS CSA HEADER")
     static let geAcquisition = Self(group: 0x0019, name: "GEMS_ACQU_01")
+    static let geRelations = Self(group: 0x0021, name: "GEMS_RELA_01")
     static let geParameters = Self(group: 0x0043, name: "GEMS_PARM_01")
     static let philips = Self(group: 0x2001, name: "PHILIPS IMAGING DD 001")
     static let philipsMR1 = Self(group: 0x2005, name: "PHILIPS MR IMAGING DD 001")

@@ -36,6 +36,8 @@ package struct Repetition: Sendable, Hashable {
   package private(set) var facts: [Fact: Value] = [:]
   /// The time of day of the acquisition.
   private(set) var seconds: Double?
+  /// The timer of GE. It is all that tells a later volume with equal pixels from a copy.
+  private var timer: Double?
 
   /// The parts of a complex MR image, in the order of their volumes.
   static let parts = ["magnitude", "phase", "real", "imaginary"]
@@ -105,6 +107,7 @@ package struct Repetition: Sendable, Hashable {
     note(.philipsPhase, blocks.numbers(.philips, 0x08, .is).first)
     let indices = frame.numbers(DicomTag(0x0020, 0x9157, .ul), in: .frameContent)
     for (fact, index) in zip(Fact.dimensions, indices) { note(fact, index) }
+    timer = blocks.numbers(.geRelations, 0x5E, .ds).first
     let moment = frame.string(DicomTag(0x0018, 0x9074, .dt), in: .frameContent)?.dropFirst(8)
     seconds = Self.seconds(moment ?? frame.set.string(DicomTag(0x0008, 0x0032, .tm))?[...] ?? "")
   }
@@ -113,6 +116,7 @@ package struct Repetition: Sendable, Hashable {
     switch facts[fact] {
     case .number(let number): number
     case .text(let text) where fact == .part: Self.parts.firstIndex(of: text).map(Double.init)
+    case .text(let text) where fact == .spinLabel: text == "LABEL" ? 1 : 0
     default: nil
     }
   }

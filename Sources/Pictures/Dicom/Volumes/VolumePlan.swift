@@ -57,8 +57,11 @@ package struct VolumePlan: Sendable {
       stacks = [VolumeStack(unplaced: numbered.flatMap(\.slices), files, problem: problem)]
       return
     }
-    func rank(_ stack: VolumeStack) -> (Int, Int, Int) {
-      (stack.isLocalizer || stack.isColour ? 0 : 1, stack.slices.count, stack.size.x * stack.size.y)
+    func rank(_ stack: VolumeStack) -> (Int, Int, Int, Int) {
+      (
+        stack.isLocalizer ? 0 : 1, stack.slices.count, stack.planeSteps.count,
+        stack.size.x * stack.size.y
+      )
     }
     stacks = groups.flatMap { Self.stacks(of: $0, files) }.sorted { rank($0) > rank($1) }
   }
@@ -99,11 +102,12 @@ package struct VolumePlan: Sendable {
         part.isSubset(of: $0)
           && SliceGap.isNearlyWhole(lacking: $0.count - part.count, of: $0.count)
       }
-      // A sequential CT gives each step of the table its own acquisition number.
+      // A sequential CT can change its acquisition, its type and its kernel between two slices.
       let overlaps = others.contains { other in
         part.max() ?? 0 >= other.min() ?? 0 && other.max() ?? 0 >= part.min() ?? 0
       }
-      if hasLost || fact == .acquisitionNumber && !overlaps { return nil }
+      let isStray = fact != .acquisitionNumber && distinct.contains { $0.count == 1 }
+      if hasLost || fact != .stack && !overlaps && !isStray { return nil }
     }
     let numbers = Array(distinct)
     let partOfValue = covered.mapValues { numbers.firstIndex(of: $0) }

@@ -22,7 +22,7 @@ struct VolumeSorter {
   /// The facts that order the volumes. The time and the instance number follow.
   private static let ordering: [Fact] = [
     .part, .echoNumber, .echoTime, .temporalPosition, .acquisitionNumber, .philipsVolume,
-    .philipsPhase,
+    .spinLabel, .philipsPhase,
   ]
   private static let maximumFaults = 10
 

@@ -88,10 +88,12 @@ package struct VolumeStack: Sendable {
     func isEven(without copies: Set<Int>) -> Bool {
       Set(levels.map { $0.count { !copies.contains($0) } }).count == 1
     }
-    // The blank slices at the edge of a time series are equal, but no copies.
     let sure = copies(withEqualNumbers: true)
     let all = copies(withEqualNumbers: false)
-    return isEven(without: sure) && !isEven(without: all) ? sure : all
+    guard sure != all, isEven(without: sure) else { return all }
+    // The blank slices of a time series are equal, but no copies.
+    let isBlank = Set(slices.map { files[$0.file].content }).count == 1 && levels.count > 1
+    return isEven(without: all) && !isBlank ? all : sure
   }
 
   private func gaps(in levels: [[Int]], _ files: [VolumeFile]) -> [String] {
