@@ -10,9 +10,10 @@ from sfmedir._findings import Findings
 from sfmedir._http import Error
 from sfmedir._patients import Patients
 from sfmedir._review import Review
+from sfmedir._series import IncompleteSeries
 from sfmedir._tables import Cases
 from sfmedir._volume import Volume
 
 __all__ = [
-    "Archive", "Cases", "Error", "Findings", "IncompleteUpload", "Patients", "Review", "Volume",
-    "connect"]
+    "Archive", "Cases", "Error", "Findings", "IncompleteSeries", "IncompleteUpload", "Patients",
+    "Review", "Volume", "connect"]

@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 from tqdm.auto import tqdm
 
-from sfmedir import _duplicates, _originals, _volume
+from sfmedir import _duplicates, _quality, _series, _volume
 from sfmedir._answers import Answers
 from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
 from sfmedir._findings import Findings
@@ -302,23 +302,23 @@ class Archive:
                 'attrs["left_out_causes"] names them and says why', stacklevel=2)
         return manifest
 
-    def volume(self, id: str) -> _volume.Volume:
-        """A series of DICOM or NIfTI with its affine. Warns if it has no true affine.
+    def volume(
+            self, id: str, *, stack: int = 0, allow_missing: bool = False,
+            philips_precise: bool = False,
+    ) -> _volume.Volume:
+        """The largest stack of a series of DICOM or NIfTI. Warns of all that it leaves out.
 
-        A patient or a study stands for the largest series of the latest study.
-        Raises ValueError for other formats, for colour, and for frames of several sizes.
+        A patient or a study stands for the largest series of the latest study. Other formats
+        raise ValueError, and a missing or damaged slice raises `IncompleteSeries`.
         """
-        about = self._json("GET", f"cases/{self._id(id)}")
-        files = [file for file in about["files"] if file["frames"]]
-        if about["case"]["format"] == "nifti":
-            volume = _volume.of_nifti(self._bytes(f"files/{files[0]['id']}"))
-        elif about["case"]["format"] == "dicom" and files:
-            volume = _volume.of_dicom(_originals.uncompressed(self._http, files))
-        else:
-            raise ValueError(f"{id} has no slices of DICOM or NIfTI; read a picture with pixels()")
-        if volume.problem:
-            warnings.warn(f"this volume has no affine: {volume.problem}", stacklevel=2)
-        return volume
+        return _series.fetch(self._http, self._id(id), stack=stack, allow_missing=allow_missing,
+                             philips_precise=philips_precise)
+
+    def quality(self, cases: Named | None = None, key: str = "diagnosis", **filters: Any):
+        """A row for each series, the likeliest errors first: `issue` is label, copy, outlier, gap,
+        damaged or empty. `suggested` is the value of the label `key` that the pictures suggest."""
+        ids = None if cases is None else self._ids(cases)
+        return _quality.review(self._http, ids, as_query(self._filters(filters), key=key))
 
     def embeddings(self, cases: Named | None = None, slices: bool = False) -> pd.DataFrame:
         """The encoder's unit vectors: float32, [series][768], indexed by id, in the given order.

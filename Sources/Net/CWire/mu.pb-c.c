@@ -79,6 +79,36 @@ void   sfmedir__v1__list_series_request__init
   static const Sfmedir__V1__ListSeriesRequest init_value = SFMEDIR__V1__LIST_SERIES_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__quality_request__init
+                     (Sfmedir__V1__QualityRequest         *message)
+{
+  static const Sfmedir__V1__QualityRequest init_value = SFMEDIR__V1__QUALITY_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__quality_case__init
+                     (Sfmedir__V1__QualityCase         *message)
+{
+  static const Sfmedir__V1__QualityCase init_value = SFMEDIR__V1__QUALITY_CASE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__quality_issue__init
+                     (Sfmedir__V1__QualityIssue         *message)
+{
+  static const Sfmedir__V1__QualityIssue init_value = SFMEDIR__V1__QUALITY_ISSUE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__quality_row__init
+                     (Sfmedir__V1__QualityRow         *message)
+{
+  static const Sfmedir__V1__QualityRow init_value = SFMEDIR__V1__QUALITY_ROW__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__quality_summary__init
+                     (Sfmedir__V1__QualitySummary         *message)
+{
+  static const Sfmedir__V1__QualitySummary init_value = SFMEDIR__V1__QUALITY_SUMMARY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__listed_item__init
                      (Sfmedir__V1__ListedItem         *message)
 {
@@ -1294,7 +1324,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[15] =
 {
   {
     "filter",
@@ -1464,6 +1494,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "quality",
+    120,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, quality),
+    &sfmedir__v1__quality_request__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
@@ -1473,6 +1515,7 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   3,   /* field[3] = maximum_age_milliseconds */
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = purpose */
+  14,   /* field[14] = quality */
   7,   /* field[7] = recent */
   13,   /* field[13] = with_apart */
   5,   /* field[5] = with_counts */
@@ -1481,11 +1524,12 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   11,   /* field[11] = with_omissions */
   12,   /* field[12] = with_studies */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 45, 13 },
-  { 0, 14 }
+  { 120, 14 },
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1495,11 +1539,422 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  14,
+  15,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
-  2,  sfmedir__v1__list_series_request__number_ranges,
+  3,  sfmedir__v1__list_series_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_request__field_descriptors[2] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRequest, key),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__QualityRequest, n_ids),
+    offsetof(Sfmedir__V1__QualityRequest, ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_request__field_indices_by_name[] = {
+  1,   /* field[1] = ids */
+  0,   /* field[0] = key */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualityRequest",
+  "QualityRequest",
+  "Sfmedir__V1__QualityRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualityRequest),
+  2,
+  sfmedir__v1__quality_request__field_descriptors,
+  sfmedir__v1__quality_request__field_indices_by_name,
+  1,  sfmedir__v1__quality_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_case__field_descriptors[5] =
+{
+  {
+    "series_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityCase, series_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_id",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityCase, patient_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_id",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityCase, file_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_number",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityCase, frame_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__QualityCase, n_values),
+    offsetof(Sfmedir__V1__QualityCase, values),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_case__field_indices_by_name[] = {
+  2,   /* field[2] = file_id */
+  3,   /* field[3] = frame_number */
+  1,   /* field[1] = patient_id */
+  0,   /* field[0] = series_id */
+  4,   /* field[4] = values */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_case__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_case__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualityCase",
+  "QualityCase",
+  "Sfmedir__V1__QualityCase",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualityCase),
+  5,
+  sfmedir__v1__quality_case__field_descriptors,
+  sfmedir__v1__quality_case__field_indices_by_name,
+  1,  sfmedir__v1__quality_case__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_case__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_issue__field_descriptors[4] =
+{
+  {
+    "kind",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityIssue, kind),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "score_millionths",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityIssue, score_millionths),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "detail",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityIssue, detail),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "others",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__QualityIssue, n_others),
+    offsetof(Sfmedir__V1__QualityIssue, others),
+    &sfmedir__v1__quality_case__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_issue__field_indices_by_name[] = {
+  2,   /* field[2] = detail */
+  0,   /* field[0] = kind */
+  3,   /* field[3] = others */
+  1,   /* field[1] = score_millionths */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_issue__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_issue__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualityIssue",
+  "QualityIssue",
+  "Sfmedir__V1__QualityIssue",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualityIssue),
+  4,
+  sfmedir__v1__quality_issue__field_descriptors,
+  sfmedir__v1__quality_issue__field_indices_by_name,
+  1,  sfmedir__v1__quality_issue__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_issue__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_row__field_descriptors[5] =
+{
+  {
+    "subject",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRow, subject),
+    &sfmedir__v1__quality_case__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "score_millionths",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRow, score_millionths),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "issues",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__QualityRow, n_issues),
+    offsetof(Sfmedir__V1__QualityRow, issues),
+    &sfmedir__v1__quality_issue__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "suggested",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRow, suggested),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "label_target",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRow, label_target),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_row__field_indices_by_name[] = {
+  2,   /* field[2] = issues */
+  4,   /* field[4] = label_target */
+  1,   /* field[1] = score_millionths */
+  0,   /* field[0] = subject */
+  3,   /* field[3] = suggested */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_row__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_row__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualityRow",
+  "QualityRow",
+  "Sfmedir__V1__QualityRow",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualityRow),
+  5,
+  sfmedir__v1__quality_row__field_descriptors,
+  sfmedir__v1__quality_row__field_indices_by_name,
+  1,  sfmedir__v1__quality_row__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_row__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_summary__field_descriptors[6] =
+{
+  {
+    "series",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualitySummary, series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unembedded",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualitySummary, unembedded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "compared",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualitySummary, compared),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "agreeing",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualitySummary, agreeing),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__QualitySummary, n_values),
+    offsetof(Sfmedir__V1__QualitySummary, values),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__QualitySummary, n_keys),
+    offsetof(Sfmedir__V1__QualitySummary, keys),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_summary__field_indices_by_name[] = {
+  3,   /* field[3] = agreeing */
+  2,   /* field[2] = compared */
+  5,   /* field[5] = keys */
+  0,   /* field[0] = series */
+  1,   /* field[1] = unembedded */
+  4,   /* field[4] = values */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_summary__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_summary__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualitySummary",
+  "QualitySummary",
+  "Sfmedir__V1__QualitySummary",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualitySummary),
+  6,
+  sfmedir__v1__quality_summary__field_descriptors,
+  sfmedir__v1__quality_summary__field_indices_by_name,
+  1,  sfmedir__v1__quality_summary__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__listed_item__field_descriptors[2] =
@@ -1553,7 +2008,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[13] =
 {
   {
     "items",
@@ -1687,6 +2142,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "quality",
+    120,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListSeriesReply, n_quality),
+    offsetof(Sfmedir__V1__ListSeriesReply, quality),
+    &sfmedir__v1__quality_row__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "quality_summary",
+    121,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, quality_summary),
+    &sfmedir__v1__quality_summary__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
   9,   /* field[9] = apart */
@@ -1699,15 +2178,18 @@ static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = 
   1,   /* field[1] = next */
   6,   /* field[6] = omissions */
   5,   /* field[5] = omitted_files */
+  11,   /* field[11] = quality */
+  12,   /* field[12] = quality_summary */
   7,   /* field[7] = studies */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[4 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 12, 6 },
   { 30, 8 },
   { 45, 9 },
-  { 0, 11 }
+  { 120, 11 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -1717,10 +2199,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  11,
+  13,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
-  4,  sfmedir__v1__list_series_reply__number_ranges,
+  5,  sfmedir__v1__list_series_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

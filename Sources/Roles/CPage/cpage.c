@@ -26,6 +26,9 @@ static const struct {
     {"findings.js", (const unsigned char[]){
 #embed "../WebServer/Page/findings.js" suffix(, 0)
     }},
+    {"quality.js", (const unsigned char[]){
+#embed "../WebServer/Page/quality.js" suffix(, 0)
+    }},
     {"api.js", (const unsigned char[]){
 #embed "../WebServer/Page/api.js" suffix(, 0)
     }},

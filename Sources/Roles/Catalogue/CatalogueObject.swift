@@ -55,6 +55,9 @@ package struct CatalogueObject: Sendable {
 
   package var hasAllFiles: Bool { visibleFiles == layout.instanceNumbers.count }
 
+  /// The places of the files that are not removed.
+  package var places: [SlicePlace] { layout.visibleFiles(inRow: 0, slices: 0).map(\.place) }
+
   package func isVisible(_ number: UInt32) -> Bool { layout.isVisible(number) }
 
   /// Returns the file with this number in the object, or nil if the file is removed or the object's

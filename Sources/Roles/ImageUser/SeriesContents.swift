@@ -18,7 +18,10 @@ struct SeriesContents: Sendable {
     let view: CatalogueView
 
     /// The number of series that are worth reading at once.
-    var atOnce: Int { request.isAboutFiles || request.withFiles || request.withFeatures ? 8 : 1 }
+    var atOnce: Int {
+      let hasPictures = request.withFeatures || request.quality != nil
+      return request.isAboutFiles || request.withFiles || hasPictures ? 8 : 1
+    }
 
     func contents(of series: SeriesEntry, number: UInt32) async throws -> SeriesContents {
       var contents = SeriesContents()

@@ -24,6 +24,8 @@ struct SeriesListing {
   private var studies: Set<StudyID> = []
   private var files: UInt64 = 0
   private var omittedFiles: UInt64 = 0
+  /// The review that takes the listed series instead of the reply, if the request asks for one.
+  private var quality: QualityReview?
 
   /// The size of a message with several items. A series with long reports gets one of its own.
   private static let maximumReplyBytes = 256 << 10
@@ -37,6 +39,7 @@ struct SeriesListing {
     self.call = call
     self.request = request
     self.view = view
+    quality = request.quality.map { QualityReview(key: $0.key) }
   }
 
   static func run(_ call: ServerCall<ListSeriesRequest, ListSeriesReply>, at user: ImageUser)
@@ -47,10 +50,12 @@ struct SeriesListing {
     guard !request.withOmissions || !request.withCounts else {
       throw RPCError(.invalidArgument, "a listing has either counts or omissions")
     }
-    guard site == nil || !request.withFeatures else {
+    guard site == nil || !request.withFeatures && request.quality == nil else {
       throw RPCError(.permissionDenied, "embeddings need the role reader or researcher")
     }
-    let subjects = try CatalogueView.subjects(request.ids)
+    let subjects = try CatalogueView.subjects(request.ids) + QualityReview.subjects(of: request)
+    let memory = try await QualityReview.reserveMemory(for: request, at: user, call.context)
+    defer { memory?.leave() }
     func access(_ purpose: Purpose) -> CaseAccess {
       CaseAccess(
         user: user, context: call.context, purpose: purpose,
@@ -73,13 +78,14 @@ struct SeriesListing {
       request.withOmissions && !own.isOffline
       ? CatalogueView(index: view.index, access: wider) : view
     var listing = SeriesListing(call: call, request: request, view: view)
-    if request.ids.isEmpty {
+    if request.ids.isEmpty, request.quality?.ids.isEmpty != false {
       let ids = request.filter?.ids ?? []
       let met = request.withOmissions ? try condition(scope.access) : admitted
       try await listing.add(meeting: scope.narrowed(met, to: ids), in: scope)
     } else {
       try await listing.add(subjects, at: site, in: scope)
     }
+    try await listing.addQuality()
     if request.withStudies { try await listing.addStudies { try condition(own, of: $0) } }
     if request.withOmissions, listing.reply.next == 0 {
       try await listing.omitWithoutForm(
@@ -137,6 +143,16 @@ struct SeriesListing {
     reply.studies = all
     let listed = Set(centrals.map(\.fileID))
     call.context.audit(files: all.compactMap(\.central?.fileID).filter { !listed.contains($0) })
+  }
+
+  private mutating func addQuality() async throws {
+    guard let review = quality.take() else { return }
+    let (rows, summary) = await blocking { review.result() }
+    for row in rows {
+      try await makeRoom(forBytes: row.encodedByteCount)
+      reply.quality.append(row)
+    }
+    reply.qualitySummary = summary
   }
 
   private mutating func add(_ apart: ApartSearch) async throws {
@@ -203,6 +219,11 @@ struct SeriesListing {
     }
     var entry = entry
     let leaving = contents.leaving
+    if quality != nil {
+      let series = try await QualityReview.Series(entry, number: number, leaving, in: view)
+      try quality?.add(series)
+      return call.context.audit(files: [central.fileID])
+    }
     if request.withFeatures { entry.features = try await features(ofSeries: number, leaving) }
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central, permit)
     guard request.withFiles else { return }

@@ -35,17 +35,19 @@ extension Site {
       var items: [ListedItem] = []
       var omissions: [Omission] = []
       var apart: [ApartSeries] = []
+      var quality: [QualityRow] = []
       // The last reply has what concerns the whole list.
       var last = ListSeriesReply()
       while let reply = try await call.receiveMessage() {
         items += reply.items
         omissions += reply.omissions
         apart += reply.apart
+        quality += reply.quality
         last = reply
         // A viewer must not take a part of a series for the whole.
         if reply.omittedFiles > 0 { throw reply.outage }
         try accept(reply, to: request, showsGaps: showsGaps)
-        guard !isServer || items.count + omissions.count <= Self.maximumItems else {
+        guard !isServer || items.count + omissions.count + quality.count <= Self.maximumItems else {
           throw TooWide(
             description: "The request covers more than \(Self.maximumItems) series or files.")
         }
@@ -53,6 +55,7 @@ extension Site {
       last.items = items
       last.omissions = omissions
       last.apart = apart
+      last.quality = quality
       return last
     }
   }

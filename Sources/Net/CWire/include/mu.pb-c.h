@@ -29,6 +29,11 @@ typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
 typedef struct Sfmedir__V1__ApartSeries Sfmedir__V1__ApartSeries;
 typedef struct Sfmedir__V1__ApartCounts Sfmedir__V1__ApartCounts;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
+typedef struct Sfmedir__V1__QualityRequest Sfmedir__V1__QualityRequest;
+typedef struct Sfmedir__V1__QualityCase Sfmedir__V1__QualityCase;
+typedef struct Sfmedir__V1__QualityIssue Sfmedir__V1__QualityIssue;
+typedef struct Sfmedir__V1__QualityRow Sfmedir__V1__QualityRow;
+typedef struct Sfmedir__V1__QualitySummary Sfmedir__V1__QualitySummary;
 typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
 typedef struct Sfmedir__V1__ListSeriesReply Sfmedir__V1__ListSeriesReply;
 typedef struct Sfmedir__V1__Preview Sfmedir__V1__Preview;
@@ -545,10 +550,153 @@ struct  Sfmedir__V1__ListSeriesRequest
    * Whether a short list also has `studies`.
    */
   protobuf_c_boolean with_studies;
+  /*
+   * Asks for the quality of the selected series. The replies then have `quality` and no items.
+   */
+  Sfmedir__V1__QualityRequest *quality;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0, NULL }
+
+
+/*
+ * What a review of the data's quality compares (docs/use/quality.md).
+ */
+struct  Sfmedir__V1__QualityRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The label whose values are compared with the pictures, such as diagnosis.
+   */
+  char *key;
+  /*
+   * Ids of any level that take the place of the filter; at most 50,000.
+   */
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
+};
+#define SFMEDIR__V1__QUALITY_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_request__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * A series in a review of the data's quality, with the picture that stands for it.
+ */
+struct  Sfmedir__V1__QualityCase
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData series_id;
+  ProtobufCBinaryData patient_id;
+  ProtobufCBinaryData file_id;
+  /*
+   * The number of the frame, counted from 1; 0 for the middle one.
+   */
+  uint32_t frame_number;
+  /*
+   * Its values of the compared label.
+   */
+  size_t n_values;
+  char **values;
+};
+#define SFMEDIR__V1__QUALITY_CASE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_case__descriptor) \
+    , {0,NULL}, {0,NULL}, {0,NULL}, 0, 0,NULL }
+
+
+/*
+ * What may be wrong with a series.
+ */
+struct  Sfmedir__V1__QualityIssue
+{
+  ProtobufCMessage base;
+  /*
+   * damaged, gap, copy, label or outlier.
+   */
+  char *kind;
+  /*
+   * How likely the issue is an error.
+   */
+  uint32_t score_millionths;
+  /*
+   * A phrase for people.
+   */
+  char *detail;
+  /*
+   * The copy, or the nearest cases of other patients.
+   */
+  size_t n_others;
+  Sfmedir__V1__QualityCase **others;
+};
+#define SFMEDIR__V1__QUALITY_ISSUE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_issue__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * The result of a review of the data's quality for one series.
+ */
+struct  Sfmedir__V1__QualityRow
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__QualityCase *subject;
+  /*
+   * The highest score of its issues, or that of its label if it has none.
+   */
+  uint32_t score_millionths;
+  /*
+   * The likeliest first.
+   */
+  size_t n_issues;
+  Sfmedir__V1__QualityIssue **issues;
+  /*
+   * The value that its pictures suggest; empty if they were not compared.
+   */
+  char *suggested;
+  /*
+   * The id at which a change of the label takes effect; empty for a series of another site.
+   */
+  ProtobufCBinaryData label_target;
+};
+#define SFMEDIR__V1__QUALITY_ROW__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_row__descriptor) \
+    , NULL, 0, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
+
+
+/*
+ * The extent of a review of the data's quality.
+ */
+struct  Sfmedir__V1__QualitySummary
+{
+  ProtobufCMessage base;
+  uint64_t series;
+  /*
+   * The number of searchable series that have no embedding yet.
+   */
+  uint64_t unembedded;
+  /*
+   * The number of series whose label was compared with their pictures.
+   */
+  uint64_t compared;
+  /*
+   * The number of those whose pictures suggest their own value.
+   */
+  uint64_t agreeing;
+  /*
+   * The compared values, the most frequent first.
+   */
+  size_t n_values;
+  char **values;
+  /*
+   * The most frequent keys of labels among the series.
+   */
+  size_t n_keys;
+  char **keys;
+};
+#define SFMEDIR__V1__QUALITY_SUMMARY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_summary__descriptor) \
+    , 0, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 typedef enum {
@@ -632,10 +780,19 @@ struct  Sfmedir__V1__ListSeriesReply
    * Only in the last message, if the search had words.
    */
   Sfmedir__V1__ApartCounts *apart_counts;
+  /*
+   * The answer to `quality`, the highest scores first.
+   */
+  size_t n_quality;
+  Sfmedir__V1__QualityRow **quality;
+  /*
+   * Only in the last message.
+   */
+  Sfmedir__V1__QualitySummary *quality_summary;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL }
+    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, NULL }
 
 
 /*
@@ -1438,6 +1595,21 @@ void   sfmedir__v1__apart_counts__init
 /* Sfmedir__V1__ListSeriesRequest methods */
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message);
+/* Sfmedir__V1__QualityRequest methods */
+void   sfmedir__v1__quality_request__init
+                     (Sfmedir__V1__QualityRequest         *message);
+/* Sfmedir__V1__QualityCase methods */
+void   sfmedir__v1__quality_case__init
+                     (Sfmedir__V1__QualityCase         *message);
+/* Sfmedir__V1__QualityIssue methods */
+void   sfmedir__v1__quality_issue__init
+                     (Sfmedir__V1__QualityIssue         *message);
+/* Sfmedir__V1__QualityRow methods */
+void   sfmedir__v1__quality_row__init
+                     (Sfmedir__V1__QualityRow         *message);
+/* Sfmedir__V1__QualitySummary methods */
+void   sfmedir__v1__quality_summary__init
+                     (Sfmedir__V1__QualitySummary         *message);
 /* Sfmedir__V1__ListedItem methods */
 void   sfmedir__v1__listed_item__init
                      (Sfmedir__V1__ListedItem         *message);
@@ -1533,6 +1705,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_case__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_issue__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_row__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor;

@@ -377,6 +377,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var withOmissions: Bool = false
   public var withStudies: Bool = false
   public var withApart: Bool = false
+  public var quality: QualityRequest?
 
   public init() {}
   public init(
@@ -384,7 +385,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
     ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
     pseudonymised: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
-    withOmissions: Bool = false, withStudies: Bool = false, withApart: Bool = false
+    withOmissions: Bool = false, withStudies: Bool = false, withApart: Bool = false,
+    quality: QualityRequest? = nil
   ) {
     self.filter = filter
     self.limit = limit
@@ -400,6 +402,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.withOmissions = withOmissions
     self.withStudies = withStudies
     self.withApart = withApart
+    self.quality = quality
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -418,6 +421,141 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&withOmissions, &c.with_omissions)
     try a.copy(&withStudies, &c.with_studies)
     try a.copy(&withApart, &c.with_apart)
+    try a.copy(&quality, &c.quality)
+  }
+}
+
+public struct QualityRequest: WireMessage, Equatable {
+  public var key: String = ""
+  public var ids: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    key: String = "", ids: [[UInt8]] = []
+  ) {
+    self.key = key
+    self.ids = ids
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityRequest>) { sfmedir__v1__quality_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualityRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&key, &c.key)
+    try a.copy(&ids, &c.ids, &c.n_ids)
+  }
+}
+
+public struct QualityCase: WireMessage, Equatable {
+  public var seriesID: [UInt8] = []
+  public var patientID: [UInt8] = []
+  public var fileID: [UInt8] = []
+  public var frameNumber: UInt32 = 0
+  public var values: [String] = []
+
+  public init() {}
+  public init(
+    seriesID: [UInt8] = [], patientID: [UInt8] = [], fileID: [UInt8] = [], frameNumber: UInt32 = 0,
+    values: [String] = []
+  ) {
+    self.seriesID = seriesID
+    self.patientID = patientID
+    self.fileID = fileID
+    self.frameNumber = frameNumber
+    self.values = values
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityCase>) { sfmedir__v1__quality_case__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualityCase, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&seriesID, &c.series_id)
+    try a.copy(&patientID, &c.patient_id)
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&frameNumber, &c.frame_number)
+    try a.copy(&values, &c.values, &c.n_values)
+  }
+}
+
+public struct QualityIssue: WireMessage, Equatable {
+  public var kind: String = ""
+  public var scoreMillionths: UInt32 = 0
+  public var detail: String = ""
+  public var others: [QualityCase] = []
+
+  public init() {}
+  public init(
+    kind: String = "", scoreMillionths: UInt32 = 0, detail: String = "", others: [QualityCase] = []
+  ) {
+    self.kind = kind
+    self.scoreMillionths = scoreMillionths
+    self.detail = detail
+    self.others = others
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityIssue>) { sfmedir__v1__quality_issue__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualityIssue, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&kind, &c.kind)
+    try a.copy(&scoreMillionths, &c.score_millionths)
+    try a.copy(&detail, &c.detail)
+    try a.copy(&others, &c.others, &c.n_others)
+  }
+}
+
+public struct QualityRow: WireMessage, Equatable {
+  public var subject: QualityCase?
+  public var scoreMillionths: UInt32 = 0
+  public var issues: [QualityIssue] = []
+  public var suggested: String = ""
+  public var labelTarget: [UInt8] = []
+
+  public init() {}
+  public init(
+    subject: QualityCase? = nil, scoreMillionths: UInt32 = 0, issues: [QualityIssue] = [],
+    suggested: String = "", labelTarget: [UInt8] = []
+  ) {
+    self.subject = subject
+    self.scoreMillionths = scoreMillionths
+    self.issues = issues
+    self.suggested = suggested
+    self.labelTarget = labelTarget
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityRow>) { sfmedir__v1__quality_row__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualityRow, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&subject, &c.subject)
+    try a.copy(&scoreMillionths, &c.score_millionths)
+    try a.copy(&issues, &c.issues, &c.n_issues)
+    try a.copy(&suggested, &c.suggested)
+    try a.copy(&labelTarget, &c.label_target)
+  }
+}
+
+public struct QualitySummary: WireMessage, Equatable {
+  public var series: UInt64 = 0
+  public var unembedded: UInt64 = 0
+  public var compared: UInt64 = 0
+  public var agreeing: UInt64 = 0
+  public var values: [String] = []
+  public var keys: [String] = []
+
+  public init() {}
+  public init(
+    series: UInt64 = 0, unembedded: UInt64 = 0, compared: UInt64 = 0, agreeing: UInt64 = 0,
+    values: [String] = [], keys: [String] = []
+  ) {
+    self.series = series
+    self.unembedded = unembedded
+    self.compared = compared
+    self.agreeing = agreeing
+    self.values = values
+    self.keys = keys
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualitySummary>) { sfmedir__v1__quality_summary__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualitySummary, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&series, &c.series)
+    try a.copy(&unembedded, &c.unembedded)
+    try a.copy(&compared, &c.compared)
+    try a.copy(&agreeing, &c.agreeing)
+    try a.copy(&values, &c.values, &c.n_values)
+    try a.copy(&keys, &c.keys, &c.n_keys)
   }
 }
 
@@ -470,13 +608,16 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public var coverage: AttributeCoverage?
   public var apart: [ApartSeries] = []
   public var apartCounts: ApartCounts?
+  public var quality: [QualityRow] = []
+  public var qualitySummary: QualitySummary?
 
   public init() {}
   public init(
     items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
     listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0,
     omissions: [Omission] = [], studies: [SeriesEntry] = [], coverage: AttributeCoverage? = nil,
-    apart: [ApartSeries] = [], apartCounts: ApartCounts? = nil
+    apart: [ApartSeries] = [], apartCounts: ApartCounts? = nil, quality: [QualityRow] = [],
+    qualitySummary: QualitySummary? = nil
   ) {
     self.items = items
     self.next = next
@@ -489,6 +630,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     self.coverage = coverage
     self.apart = apart
     self.apartCounts = apartCounts
+    self.quality = quality
+    self.qualitySummary = qualitySummary
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
@@ -504,6 +647,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     try a.copy(&coverage, &c.coverage)
     try a.copy(&apart, &c.apart, &c.n_apart)
     try a.copy(&apartCounts, &c.apart_counts)
+    try a.copy(&quality, &c.quality, &c.n_quality)
+    try a.copy(&qualitySummary, &c.quality_summary)
   }
 }
 

@@ -89,6 +89,8 @@ struct Route: Sendable {
     Route("POST /api/imports") { try await TableRoutes(context: $0).importLabels() },
     Route("POST /api/cohorts") { try await TableRoutes(context: $0).cohort() },
     Route("POST /api/middle") { try await ReadingRoutes(context: $0).middle() },
+    Route("POST /api/volumes") { try await VolumeRoutes(context: $0).plan() },
+    Route("POST /api/quality") { try await QualityRoutes(context: $0).review() },
     Route("POST /api/export") { try await ExportRoutes(context: $0).export() },
     Route("POST /api/downloads") { try await ExportRoutes(context: $0).makeTicket() },
     Route("GET /api/downloads/{id}", open: { try await ExportRoutes.download($1, at: $0) }),

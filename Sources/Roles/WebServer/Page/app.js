@@ -22,6 +22,7 @@ import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
 import { countDoubts, patients } from "/patients.js";
+import { quality } from "/quality.js";
 import { countReview } from "/review-parts.js";
 import { review } from "/review.js";
 import { forgetPictures } from "/stack.js";
@@ -39,6 +40,7 @@ const VIEWS = new Map(
     lists,
     list,
     patients,
+    quality,
     review,
     tokens,
     health,
@@ -75,6 +77,7 @@ function setPerson(person, isNewLogin = false) {
   $("#to-patients").hidden = !decides;
   if (isLogin) $("#doubt-count").hidden = true;
   if (isLogin && decides) countDoubts().catch(() => {});
+  $("#to-quality").hidden = !session.opensFiles();
   $("#to-review").hidden = !session.reviews();
   if (isLogin) $("#review-count").hidden = true;
   if (isLogin && session.reviews()) countReview().catch(() => {});

@@ -187,6 +187,10 @@ paths:
                 properties:
                   case: *case
                   study: *cases
+                  left_out:
+                    type: array
+                    description: For a researcher, the files of the series that are not listed, by their cause.
+                    items: {type: object, required: [cause, files], properties: {cause: {type: string}, files: {type: integer}}}
                   labels: {<<: *label_list, description: "The labels of patient, study and series, with their levels."}
                   files:
                     type: array
@@ -197,6 +201,7 @@ paths:
                         id: *id
                         frames: {type: integer, description: "0 if the file has no picture."}
                         transfer_syntax: {type: string, description: "The UID of a DICOM file's encoding."}
+                        damage: {type: string, description: "Why the file is damaged, or why its pixels cannot be read."}
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
                         middle_frame: {type: integer, description: "The central frame of an enhanced object, from 1."}
                         labels: {<<: *label_list, description: The file's own labels.}
@@ -443,6 +448,134 @@ paths:
           content:
             application/json:
               schema: {type: object, required: [files, series], properties: {files: &indices {type: array, items: {type: integer}}, series: *indices}}
+  /api/volumes:
+    post:
+      operationId: planVolumes
+      summary: Arrange the slices of DICOM files as volumes
+      description: >-
+        The body has for each file a line of JSON, and then the file up to the value of its pixel data.
+        The line has `name` for messages, `bytes`, and optionally a number `content` that only files with equal pixels share; it reveals copies.
+        A series may have 200,000 slices. A damaged header gives the status 422. Nothing is stored.
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "200":
+          description: Vectors are millimetres towards the patient's left, back and head. Indices count from 0.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [files, stacks]
+                properties:
+                  files:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        columns: {type: integer}
+                        rows: {type: integer}
+                        frames: {type: integer}
+                        bits_allocated: {type: integer}
+                        bits_stored: {type: integer}
+                        signed: {type: boolean}
+                        plain: {type: boolean, description: Whether the pixels are uncompressed grey integers in little endian.}
+                        scales:
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              unit: {type: string}
+                              precise_factor: {type: number, description: "The factor to the floating-point values of Philips, or 1."}
+                              pieces:
+                                type: array
+                                description: Each maps the stored numbers from `first` to `last` by its table, or else by its line. A single one applies to all numbers.
+                                items:
+                                  type: object
+                                  properties: {first: {type: number}, last: {type: number}, slope: {type: number}, intercept: {type: number}, table: &reals {type: array, items: {type: number}}}
+                  stacks:
+                    type: array
+                    description: The largest stack that is no localizer comes first.
+                    items:
+                      type: object
+                      properties:
+                        columns: {type: integer}
+                        rows: {type: integer}
+                        frames: {type: integer}
+                        first: {type: string, description: The name of its first slice.}
+                        colour: {type: boolean}
+                        localizer: {type: boolean}
+                        positions: {type: array, items: *reals, description: The first voxel of each slice of a volume.}
+                        steps: {type: array, items: *reals, description: "The steps to the next column, row and slice, as far as they are true for all slices."}
+                        problem: {type: string, description: "Why there are fewer than three steps, or empty."}
+                        faults: {type: array, items: {type: string}, description: "Slices that are missing, or that cannot be assigned to a volume."}
+                        remarks: {type: array, items: {type: string}}
+                        volumes:
+                          type: array
+                          description: Only the complete ones.
+                          items:
+                            type: object
+                            properties:
+                              facts: {type: object, description: "What the files state, such as echo_time and b_value."}
+                              slices: {type: array, items: *indices, description: "For each slice its file, its frame, its first column and row in that frame, and its scale."}
+  /api/quality:
+    post:
+      operationId: reviewQuality
+      summary: Rank series by how likely their labels or files are wrong
+      description: It needs the role reader or researcher, and takes at most 50,000 series. Nothing is changed.
+      parameters:
+        [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+         *patient, *uid, *within, *searchable,
+         {name: key, in: query, schema: {type: string, default: diagnosis}, description: The label that is compared with the pictures.},
+         {name: all, in: query, schema: {type: boolean}, description: Also list the series without an issue.}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties: {cases: {type: array, items: *id, minItems: 1, maxItems: 50000, description: Ids in place of filters.}}
+      responses:
+        <<: *problems
+        "200":
+          description: The highest scores come first.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [key, series, unembedded, compared, agreeing, values, keys, cases]
+                properties:
+                  key: {type: string}
+                  series: {type: integer}
+                  unembedded: {type: integer, description: The number of series whose labels and looks could not be checked.}
+                  compared: {type: integer, description: The number of labels that were compared with their pictures.}
+                  agreeing: {type: integer, description: The number of those that the pictures suggest too.}
+                  values: {type: array, items: {type: string}, description: "The compared values, the most frequent first."}
+                  keys: {type: array, items: {type: string}, description: The most frequent keys of labels.}
+                  cases:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, patient_id, file_id, frame, values, score, suggested, label_target, issues]
+                      properties:
+                        id: *id
+                        patient_id: {type: string}
+                        file_id: {type: string}
+                        frame: {type: integer, description: "Counted from 1; 0 is the middle one."}
+                        values: {type: array, items: {type: string}}
+                        score: {type: number, description: From 0 to 1.}
+                        suggested: {type: string}
+                        label_target: {type: string, description: "The id at which a new label takes effect; empty for another site's case."}
+                        issues:
+                          type: array
+                          items:
+                            type: object
+                            required: [kind, score, detail, others]
+                            properties:
+                              kind: {enum: [label, copy, outlier, gap, damaged]}
+                              score: {type: number}
+                              detail: {type: string}
+                              others: {type: array, items: {type: object}, description: "The copy or the nearest cases, each with the first five keys of a case."}
   /api/tables:
     post:
       operationId: readTable
