@@ -29,6 +29,9 @@ static const struct {
     {"quality.js", (const unsigned char[]){
 #embed "../WebServer/Page/quality.js" suffix(, 0)
     }},
+    {"datasets.js", (const unsigned char[]){
+#embed "../WebServer/Page/datasets.js" suffix(, 0)
+    }},
     {"api.js", (const unsigned char[]){
 #embed "../WebServer/Page/api.js" suffix(, 0)
     }},
