@@ -25,6 +25,7 @@ import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
 import { countDoubts, patients } from "/patients.js";
 import { priors } from "/priors.js";
+import { quality } from "/quality.js";
 import { countReview } from "/review-parts.js";
 import { review } from "/review.js";
 import { forgetPictures } from "/stack.js";
@@ -43,6 +44,7 @@ const VIEWS = new Map(
     lists,
     list,
     patients,
+    quality,
     review,
     tokens,
     links,
@@ -83,6 +85,7 @@ function setPerson(person, isNewLogin = false) {
   $("#to-patients").hidden = !decides;
   if (isLogin) $("#doubt-count").hidden = true;
   if (isLogin && decides) countDoubts().catch(() => {});
+  $("#to-quality").hidden = !session.opensFiles();
   $("#to-review").hidden = !session.reviews();
   if (isLogin) $("#review-count").hidden = true;
   if (isLogin && session.reviews()) countReview().catch(() => {});
