@@ -70,6 +70,7 @@ nav:
       - docs/use/search.md
       - docs/use/findings.md
       - docs/use/research.md
+      - docs/use/datasets.md
       - Clients/python/README.md
       - docs/use/dicomweb.md
       - docs/use/patients.md
@@ -110,6 +111,7 @@ nav:
       - docs/reference/http-api.md
       - docs/reference/python.md
       - docs/reference/conformance.md
+      - docs/reference/pictures.md
       - Protos/reasons.md
       - docs/terms.md
       - docs/known-limits.md

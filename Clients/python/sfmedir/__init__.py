@@ -11,9 +11,10 @@ from sfmedir._handover import Handover
 from sfmedir._http import Error
 from sfmedir._patients import Patients
 from sfmedir._review import Review
+from sfmedir._series import IncompleteSeries
 from sfmedir._tables import Cases
 from sfmedir._volume import Volume
 
 __all__ = [
-    "Archive", "Cases", "Error", "Findings", "Handover", "IncompleteUpload", "Patients", "Review",
-    "Volume", "connect"]
+    "Archive", "Cases", "Error", "Findings", "Handover", "IncompleteSeries", "IncompleteUpload",
+    "Patients", "Review", "Volume", "connect"]

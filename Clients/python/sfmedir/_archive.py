@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 from tqdm.auto import tqdm
 
-from sfmedir import _duplicates, _originals, _volume
+from sfmedir import _duplicates, _quality, _series, _volume
 from sfmedir._answers import Answers
 from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
 from sfmedir._findings import Findings
@@ -24,6 +24,7 @@ from sfmedir._handover import Handover
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
+from sfmedir._priors import Priors
 from sfmedir._review import Review
 from sfmedir._tables import Cases, case_table, content_of, feature_table, label_rows, read_manifest
 from sfmedir._upload import COLUMNS, Upload, digest
@@ -75,6 +76,7 @@ class Archive:
     def __init__(self, connection: Connection):
         self._http = connection
         self.patients = Patients(connection)
+        self.priors = Priors(connection, self._id, self._table)
         self.review = Review(connection)
         self.findings = Findings(connection)
         self.handover = Handover(connection, self._ids)
@@ -304,23 +306,23 @@ class Archive:
                 'attrs["left_out_causes"] names them and says why', stacklevel=2)
         return manifest
 
-    def volume(self, id: str) -> _volume.Volume:
-        """A series of DICOM or NIfTI with its affine. Warns if it has no true affine.
+    def volume(
+            self, id: str, *, stack: int = 0, allow_missing: bool = False,
+            philips_precise: bool = False,
+    ) -> _volume.Volume:
+        """The largest stack of a series of DICOM or NIfTI. Warns of all that it leaves out.
 
-        A patient or a study stands for the largest series of the latest study.
-        Raises ValueError for other formats, for colour, and for frames of several sizes.
+        A patient or a study stands for the largest series of the latest study. Other formats
+        raise ValueError, and a missing or damaged slice raises `IncompleteSeries`.
         """
-        about = self._json("GET", f"cases/{self._id(id)}")
-        files = [file for file in about["files"] if file["frames"]]
-        if about["case"]["format"] == "nifti":
-            volume = _volume.of_nifti(self._bytes(f"files/{files[0]['id']}"))
-        elif about["case"]["format"] == "dicom" and files:
-            volume = _volume.of_dicom(_originals.uncompressed(self._http, files))
-        else:
-            raise ValueError(f"{id} has no slices of DICOM or NIfTI; read a picture with pixels()")
-        if volume.problem:
-            warnings.warn(f"this volume has no affine: {volume.problem}", stacklevel=2)
-        return volume
+        return _series.fetch(self._http, self._id(id), stack=stack, allow_missing=allow_missing,
+                             philips_precise=philips_precise)
+
+    def quality(self, cases: Named | None = None, key: str = "diagnosis", **filters: Any):
+        """A row for each series, the likeliest errors first: `issue` is label, copy, outlier, gap,
+        damaged or empty. `suggested` is the value of the label `key` that the pictures suggest."""
+        ids = None if cases is None else self._ids(cases)
+        return _quality.review(self._http, ids, as_query(self._filters(filters), key=key))
 
     def embeddings(self, cases: Named | None = None, slices: bool = False) -> pd.DataFrame:
         """The encoder's unit vectors: float32, [series][768], indexed by id, in the given order.
@@ -359,7 +361,7 @@ class Archive:
     def pixels(self, id: str, frame: int | None = None) -> np.ndarray:
         """The values of a frame, for CT in HU: float32, [rows][columns] or [rows][columns][3]."""
         path = f"files/{self._id(id)}/values"
-        response = self._http.request("GET", path, params=as_query({}, frame=frame))
+        response = self._http.request("GET", path, params=as_query({}, frame=frame, raw=True))
         about = json.loads(response.headers["Frame"])
         if max(about["display_width"], about["display_height"]) > 4096:
             warnings.warn("this frame may be scaled down; export the file instead", stacklevel=2)

@@ -79,6 +79,36 @@ void   sfmedir__v1__list_series_request__init
   static const Sfmedir__V1__ListSeriesRequest init_value = SFMEDIR__V1__LIST_SERIES_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__quality_request__init
+                     (Sfmedir__V1__QualityRequest         *message)
+{
+  static const Sfmedir__V1__QualityRequest init_value = SFMEDIR__V1__QUALITY_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__quality_case__init
+                     (Sfmedir__V1__QualityCase         *message)
+{
+  static const Sfmedir__V1__QualityCase init_value = SFMEDIR__V1__QUALITY_CASE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__quality_issue__init
+                     (Sfmedir__V1__QualityIssue         *message)
+{
+  static const Sfmedir__V1__QualityIssue init_value = SFMEDIR__V1__QUALITY_ISSUE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__quality_row__init
+                     (Sfmedir__V1__QualityRow         *message)
+{
+  static const Sfmedir__V1__QualityRow init_value = SFMEDIR__V1__QUALITY_ROW__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__quality_summary__init
+                     (Sfmedir__V1__QualitySummary         *message)
+{
+  static const Sfmedir__V1__QualitySummary init_value = SFMEDIR__V1__QUALITY_SUMMARY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__listed_item__init
                      (Sfmedir__V1__ListedItem         *message)
 {
@@ -221,6 +251,12 @@ void   sfmedir__v1__change_list_request__init
                      (Sfmedir__V1__ChangeListRequest         *message)
 {
   static const Sfmedir__V1__ChangeListRequest init_value = SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__datasets_request__init
+                     (Sfmedir__V1__DatasetsRequest         *message)
+{
+  static const Sfmedir__V1__DatasetsRequest init_value = SFMEDIR__V1__DATASETS_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__site_setting__init
@@ -1016,7 +1052,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[12] =
 {
   {
     "central",
@@ -1138,6 +1174,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "priors",
+    100,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, priors),
+    &sfmedir__v1__prior_choice__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "level",
+    101,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, level),
+    &sfmedir__v1__level_match__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
@@ -1148,14 +1208,17 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   8,   /* field[8] = features */
   1,   /* field[1] = files */
   4,   /* field[4] = labels */
+  11,   /* field[11] = level */
+  10,   /* field[10] = priors */
   7,   /* field[7] = searched_literally */
   3,   /* field[3] = slices */
 };
-static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 45, 9 },
-  { 0, 10 }
+  { 100, 10 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -1165,10 +1228,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  10,
+  12,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
-  2,  sfmedir__v1__series_entry__number_ranges,
+  3,  sfmedir__v1__series_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1300,7 +1363,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[17] =
 {
   {
     "filter",
@@ -1470,28 +1533,69 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_priors",
+    100,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_priors),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "levels_against",
+    101,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, levels_against),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "quality",
+    120,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, quality),
+    &sfmedir__v1__quality_request__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
   0,   /* field[0] = filter */
   6,   /* field[6] = ids */
+  15,   /* field[15] = levels_against */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = purpose */
+  16,   /* field[16] = quality */
   7,   /* field[7] = recent */
   13,   /* field[13] = with_apart */
   5,   /* field[5] = with_counts */
   8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
   11,   /* field[11] = with_omissions */
+  14,   /* field[14] = with_priors */
   12,   /* field[12] = with_studies */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 45, 13 },
-  { 0, 14 }
+  { 100, 14 },
+  { 120, 16 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1501,11 +1605,422 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  14,
+  17,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
-  2,  sfmedir__v1__list_series_request__number_ranges,
+  4,  sfmedir__v1__list_series_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_request__field_descriptors[2] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRequest, key),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__QualityRequest, n_ids),
+    offsetof(Sfmedir__V1__QualityRequest, ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_request__field_indices_by_name[] = {
+  1,   /* field[1] = ids */
+  0,   /* field[0] = key */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualityRequest",
+  "QualityRequest",
+  "Sfmedir__V1__QualityRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualityRequest),
+  2,
+  sfmedir__v1__quality_request__field_descriptors,
+  sfmedir__v1__quality_request__field_indices_by_name,
+  1,  sfmedir__v1__quality_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_case__field_descriptors[5] =
+{
+  {
+    "series_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityCase, series_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_id",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityCase, patient_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_id",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityCase, file_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_number",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityCase, frame_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__QualityCase, n_values),
+    offsetof(Sfmedir__V1__QualityCase, values),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_case__field_indices_by_name[] = {
+  2,   /* field[2] = file_id */
+  3,   /* field[3] = frame_number */
+  1,   /* field[1] = patient_id */
+  0,   /* field[0] = series_id */
+  4,   /* field[4] = values */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_case__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_case__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualityCase",
+  "QualityCase",
+  "Sfmedir__V1__QualityCase",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualityCase),
+  5,
+  sfmedir__v1__quality_case__field_descriptors,
+  sfmedir__v1__quality_case__field_indices_by_name,
+  1,  sfmedir__v1__quality_case__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_case__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_issue__field_descriptors[4] =
+{
+  {
+    "kind",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityIssue, kind),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "score_millionths",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityIssue, score_millionths),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "detail",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityIssue, detail),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "others",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__QualityIssue, n_others),
+    offsetof(Sfmedir__V1__QualityIssue, others),
+    &sfmedir__v1__quality_case__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_issue__field_indices_by_name[] = {
+  2,   /* field[2] = detail */
+  0,   /* field[0] = kind */
+  3,   /* field[3] = others */
+  1,   /* field[1] = score_millionths */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_issue__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_issue__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualityIssue",
+  "QualityIssue",
+  "Sfmedir__V1__QualityIssue",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualityIssue),
+  4,
+  sfmedir__v1__quality_issue__field_descriptors,
+  sfmedir__v1__quality_issue__field_indices_by_name,
+  1,  sfmedir__v1__quality_issue__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_issue__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_row__field_descriptors[5] =
+{
+  {
+    "subject",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRow, subject),
+    &sfmedir__v1__quality_case__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "score_millionths",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRow, score_millionths),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "issues",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__QualityRow, n_issues),
+    offsetof(Sfmedir__V1__QualityRow, issues),
+    &sfmedir__v1__quality_issue__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "suggested",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRow, suggested),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "label_target",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRow, label_target),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_row__field_indices_by_name[] = {
+  2,   /* field[2] = issues */
+  4,   /* field[4] = label_target */
+  1,   /* field[1] = score_millionths */
+  0,   /* field[0] = subject */
+  3,   /* field[3] = suggested */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_row__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_row__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualityRow",
+  "QualityRow",
+  "Sfmedir__V1__QualityRow",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualityRow),
+  5,
+  sfmedir__v1__quality_row__field_descriptors,
+  sfmedir__v1__quality_row__field_indices_by_name,
+  1,  sfmedir__v1__quality_row__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_row__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_summary__field_descriptors[6] =
+{
+  {
+    "series",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualitySummary, series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unembedded",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualitySummary, unembedded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "compared",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualitySummary, compared),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "agreeing",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualitySummary, agreeing),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__QualitySummary, n_values),
+    offsetof(Sfmedir__V1__QualitySummary, values),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__QualitySummary, n_keys),
+    offsetof(Sfmedir__V1__QualitySummary, keys),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__quality_summary__field_indices_by_name[] = {
+  3,   /* field[3] = agreeing */
+  2,   /* field[2] = compared */
+  5,   /* field[5] = keys */
+  0,   /* field[0] = series */
+  1,   /* field[1] = unembedded */
+  4,   /* field[4] = values */
+};
+static const ProtobufCIntRange sfmedir__v1__quality_summary__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__quality_summary__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QualitySummary",
+  "QualitySummary",
+  "Sfmedir__V1__QualitySummary",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QualitySummary),
+  6,
+  sfmedir__v1__quality_summary__field_descriptors,
+  sfmedir__v1__quality_summary__field_indices_by_name,
+  1,  sfmedir__v1__quality_summary__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__quality_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__listed_item__field_descriptors[2] =
@@ -1559,7 +2074,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[13] =
 {
   {
     "items",
@@ -1693,6 +2208,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "quality",
+    120,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListSeriesReply, n_quality),
+    offsetof(Sfmedir__V1__ListSeriesReply, quality),
+    &sfmedir__v1__quality_row__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "quality_summary",
+    121,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, quality_summary),
+    &sfmedir__v1__quality_summary__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
   9,   /* field[9] = apart */
@@ -1705,15 +2244,18 @@ static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = 
   1,   /* field[1] = next */
   6,   /* field[6] = omissions */
   5,   /* field[5] = omitted_files */
+  11,   /* field[11] = quality */
+  12,   /* field[12] = quality_summary */
   7,   /* field[7] = studies */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[4 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 12, 6 },
   { 30, 8 },
   { 45, 9 },
-  { 0, 11 }
+  { 120, 11 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -1723,10 +2265,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  11,
+  13,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
-  4,  sfmedir__v1__list_series_reply__number_ranges,
+  5,  sfmedir__v1__list_series_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2820,7 +3362,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[8] =
 {
   {
     "file_id",
@@ -2906,9 +3448,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "frozen",
+    115,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFileRequest, frozen),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
+  7,   /* field[7] = frozen */
   2,   /* field[2] = further_ids */
   1,   /* field[1] = maximum_age_milliseconds */
   5,   /* field[5] = pseudonymised */
@@ -2916,10 +3471,11 @@ static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
   4,   /* field[4] = recent */
   3,   /* field[3] = uncompressed */
 };
-static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 115, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
 {
@@ -2929,10 +3485,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
   "Sfmedir__V1__GetFileRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFileRequest),
-  7,
+  8,
   sfmedir__v1__get_file_request__field_descriptors,
   sfmedir__v1__get_file_request__field_indices_by_name,
-  1,  sfmedir__v1__get_file_request__number_ranges,
+  2,  sfmedir__v1__get_file_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_file_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3333,7 +3889,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_query__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[12] =
 {
   {
     "id",
@@ -3444,6 +4000,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "window_function",
+    105,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, window_function),
+    &sfmedir__v1__window_function__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_raw",
+    106,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, is_raw),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "purpose",
     110,
     PROTOBUF_C_LABEL_NONE,
@@ -3460,19 +4040,22 @@ static const unsigned sfmedir__v1__get_frame_request__field_indices_by_name[] = 
   5,   /* field[5] = as_png */
   2,   /* field[2] = frame_number */
   0,   /* field[0] = id */
-  9,   /* field[9] = purpose */
+  10,   /* field[10] = is_raw */
+  11,   /* field[11] = purpose */
   6,   /* field[6] = quality */
   1,   /* field[1] = query_id */
   3,   /* field[3] = side */
   7,   /* field[7] = window_center */
+  9,   /* field[9] = window_function */
   8,   /* field[8] = window_width */
   4,   /* field[4] = with_values */
 };
-static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 110, 9 },
-  { 0, 10 }
+  { 105, 9 },
+  { 110, 11 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
 {
@@ -3482,10 +4065,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
   "Sfmedir__V1__GetFrameRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFrameRequest),
-  10,
+  12,
   sfmedir__v1__get_frame_request__field_descriptors,
   sfmedir__v1__get_frame_request__field_indices_by_name,
-  2,  sfmedir__v1__get_frame_request__number_ranges,
+  3,  sfmedir__v1__get_frame_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_frame_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4162,6 +4745,96 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_list_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__datasets_request__field_descriptors[5] =
+{
+  {
+    "list",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
+    offsetof(Sfmedir__V1__DatasetsRequest, list),
+    &sfmedir__v1__dataset_listing__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "read",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
+    offsetof(Sfmedir__V1__DatasetsRequest, read),
+    &sfmedir__v1__dataset_reading__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "freeze",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
+    offsetof(Sfmedir__V1__DatasetsRequest, freeze),
+    &sfmedir__v1__dataset_plan__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "discard",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
+    offsetof(Sfmedir__V1__DatasetsRequest, discard),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "filter",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DatasetsRequest, filter),
+    &sfmedir__v1__series_filter__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__datasets_request__field_indices_by_name[] = {
+  3,   /* field[3] = discard */
+  4,   /* field[4] = filter */
+  2,   /* field[2] = freeze */
+  0,   /* field[0] = list */
+  1,   /* field[1] = read */
+};
+static const ProtobufCIntRange sfmedir__v1__datasets_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__datasets_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DatasetsRequest",
+  "DatasetsRequest",
+  "Sfmedir__V1__DatasetsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DatasetsRequest),
+  5,
+  sfmedir__v1__datasets_request__field_descriptors,
+  sfmedir__v1__datasets_request__field_indices_by_name,
+  1,  sfmedir__v1__datasets_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__datasets_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__site_setting__field_descriptors[2] =
 {
   {
@@ -4425,7 +5098,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[16] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[17] =
 {
   { "GetGrowth", &sfmedir__v1__empty__descriptor, &sfmedir__v1__growth_reply__descriptor },
   { "SyncSettings", &sfmedir__v1__site_settings__descriptor, &sfmedir__v1__site_settings__descriptor },
@@ -4434,6 +5107,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "GetLists", &sfmedir__v1__get_lists_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "ChangeList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "Findings", &sfmedir__v1__findings_request__descriptor, &sfmedir__v1__findings_reply__descriptor },
+  { "Datasets", &sfmedir__v1__datasets_request__descriptor, &sfmedir__v1__datasets_reply__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetFile", &sfmedir__v1__get_file_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
@@ -4446,21 +5120,22 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
   5,        /* ChangeList */
-  13,        /* CompleteID */
+  14,        /* CompleteID */
+  7,        /* Datasets */
   6,        /* Findings */
-  9,        /* GetFile */
+  10,        /* GetFile */
   3,        /* GetFrame */
   0,        /* GetGrowth */
-  10,        /* GetHeaders */
+  11,        /* GetHeaders */
   4,        /* GetLists */
-  11,        /* GetPixels */
+  12,        /* GetPixels */
   2,        /* KeepQuery */
-  12,        /* ListSeries */
-  8,        /* QueryImages */
-  7,        /* Similar */
-  14,        /* SiteHealth */
+  13,        /* ListSeries */
+  9,        /* QueryImages */
+  8,        /* Similar */
+  15,        /* SiteHealth */
   1,        /* SyncSettings */
-  15         /* UserStatus */
+  16         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -4469,7 +5144,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  16,
+  17,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };

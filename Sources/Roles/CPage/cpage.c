@@ -26,6 +26,12 @@ static const struct {
     {"findings.js", (const unsigned char[]){
 #embed "../WebServer/Page/findings.js" suffix(, 0)
     }},
+    {"quality.js", (const unsigned char[]){
+#embed "../WebServer/Page/quality.js" suffix(, 0)
+    }},
+    {"datasets.js", (const unsigned char[]){
+#embed "../WebServer/Page/datasets.js" suffix(, 0)
+    }},
     {"api.js", (const unsigned char[]){
 #embed "../WebServer/Page/api.js" suffix(, 0)
     }},
@@ -59,6 +65,18 @@ static const struct {
     {"viewport.js", (const unsigned char[]){
 #embed "../WebServer/Page/viewport.js" suffix(, 0)
     }},
+    {"viewer-keys.js", (const unsigned char[]){
+#embed "../WebServer/Page/viewer-keys.js" suffix(, 0)
+    }},
+    {"greys.js", (const unsigned char[]){
+#embed "../WebServer/Page/greys.js" suffix(, 0)
+    }},
+    {"tiles.js", (const unsigned char[]){
+#embed "../WebServer/Page/tiles.js" suffix(, 0)
+    }},
+    {"player.js", (const unsigned char[]){
+#embed "../WebServer/Page/player.js" suffix(, 0)
+    }},
     {"samples.js", (const unsigned char[]){
 #embed "../WebServer/Page/samples.js" suffix(, 0)
     }},
@@ -88,6 +106,24 @@ static const struct {
     }},
     {"forecast.js", (const unsigned char[]){
 #embed "../WebServer/Page/forecast.js" suffix(, 0)
+    }},
+    {"finder.js", (const unsigned char[]){
+#embed "../WebServer/Page/finder.js" suffix(, 0)
+    }},
+    {"levels.js", (const unsigned char[]){
+#embed "../WebServer/Page/levels.js" suffix(, 0)
+    }},
+    {"marks.js", (const unsigned char[]){
+#embed "../WebServer/Page/marks.js" suffix(, 0)
+    }},
+    {"panes.js", (const unsigned char[]){
+#embed "../WebServer/Page/panes.js" suffix(, 0)
+    }},
+    {"priors.js", (const unsigned char[]){
+#embed "../WebServer/Page/priors.js" suffix(, 0)
+    }},
+    {"visits.js", (const unsigned char[]){
+#embed "../WebServer/Page/visits.js" suffix(, 0)
     }},
     {"linking.js", (const unsigned char[]){
 #embed "../WebServer/Page/linking.js" suffix(, 0)

@@ -11,9 +11,11 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "datasets.pb-c.h"
 #include "findings.pb-c.h"
 #include "mo.pb-c.h"
 #include "operations.pb-c.h"
+#include "priors.pb-c.h"
 #include "retention.pb-c.h"
 #include "trust.pb-c.h"
 
@@ -29,6 +31,11 @@ typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
 typedef struct Sfmedir__V1__ApartSeries Sfmedir__V1__ApartSeries;
 typedef struct Sfmedir__V1__ApartCounts Sfmedir__V1__ApartCounts;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
+typedef struct Sfmedir__V1__QualityRequest Sfmedir__V1__QualityRequest;
+typedef struct Sfmedir__V1__QualityCase Sfmedir__V1__QualityCase;
+typedef struct Sfmedir__V1__QualityIssue Sfmedir__V1__QualityIssue;
+typedef struct Sfmedir__V1__QualityRow Sfmedir__V1__QualityRow;
+typedef struct Sfmedir__V1__QualitySummary Sfmedir__V1__QualitySummary;
 typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
 typedef struct Sfmedir__V1__ListSeriesReply Sfmedir__V1__ListSeriesReply;
 typedef struct Sfmedir__V1__Preview Sfmedir__V1__Preview;
@@ -53,6 +60,7 @@ typedef struct Sfmedir__V1__CaseListEntry Sfmedir__V1__CaseListEntry;
 typedef struct Sfmedir__V1__CaseList Sfmedir__V1__CaseList;
 typedef struct Sfmedir__V1__GetListsRequest Sfmedir__V1__GetListsRequest;
 typedef struct Sfmedir__V1__ChangeListRequest Sfmedir__V1__ChangeListRequest;
+typedef struct Sfmedir__V1__DatasetsRequest Sfmedir__V1__DatasetsRequest;
 typedef struct Sfmedir__V1__SiteSetting Sfmedir__V1__SiteSetting;
 typedef struct Sfmedir__V1__SiteSettings Sfmedir__V1__SiteSettings;
 typedef struct Sfmedir__V1__SiteHealthReply Sfmedir__V1__SiteHealthReply;
@@ -434,10 +442,18 @@ struct  Sfmedir__V1__SeriesEntry
    */
   size_t n_clause_verdicts;
   char **clause_verdicts;
+  /*
+   * The answer to `with_priors`.
+   */
+  Sfmedir__V1__PriorChoice *priors;
+  /*
+   * The answer to `levels_against`.
+   */
+  Sfmedir__V1__LevelMatch *level;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, NULL, NULL }
 
 
 /*
@@ -546,10 +562,162 @@ struct  Sfmedir__V1__ListSeriesRequest
    * Whether a short list also has `studies`.
    */
   protobuf_c_boolean with_studies;
+  /*
+   * Whether each series comes with its `priors`. Researchers get none.
+   */
+  protobuf_c_boolean with_priors;
+  /*
+   * The id of a series with which each listed series gets a common `level`. The call fails if one
+   * of them is of another person.
+   */
+  ProtobufCBinaryData levels_against;
+  /*
+   * Asks for the quality of the selected series. The replies then have `quality` and no items.
+   */
+  Sfmedir__V1__QualityRequest *quality;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0, 0, {0,NULL}, NULL }
+
+
+/*
+ * What a review of the data's quality compares (docs/use/quality.md).
+ */
+struct  Sfmedir__V1__QualityRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The label whose values are compared with the pictures, such as diagnosis.
+   */
+  char *key;
+  /*
+   * Ids of any level that take the place of the filter; at most 50,000.
+   */
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
+};
+#define SFMEDIR__V1__QUALITY_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_request__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * A series in a review of the data's quality, with the picture that stands for it.
+ */
+struct  Sfmedir__V1__QualityCase
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData series_id;
+  ProtobufCBinaryData patient_id;
+  ProtobufCBinaryData file_id;
+  /*
+   * The number of the frame, counted from 1; 0 for the middle one.
+   */
+  uint32_t frame_number;
+  /*
+   * Its values of the compared label.
+   */
+  size_t n_values;
+  char **values;
+};
+#define SFMEDIR__V1__QUALITY_CASE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_case__descriptor) \
+    , {0,NULL}, {0,NULL}, {0,NULL}, 0, 0,NULL }
+
+
+/*
+ * What may be wrong with a series.
+ */
+struct  Sfmedir__V1__QualityIssue
+{
+  ProtobufCMessage base;
+  /*
+   * damaged, gap, copy, label or outlier.
+   */
+  char *kind;
+  /*
+   * How likely the issue is an error.
+   */
+  uint32_t score_millionths;
+  /*
+   * A phrase for people.
+   */
+  char *detail;
+  /*
+   * The copy, or the nearest cases of other patients.
+   */
+  size_t n_others;
+  Sfmedir__V1__QualityCase **others;
+};
+#define SFMEDIR__V1__QUALITY_ISSUE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_issue__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * The result of a review of the data's quality for one series.
+ */
+struct  Sfmedir__V1__QualityRow
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__QualityCase *subject;
+  /*
+   * The highest score of its issues, or that of its label if it has none.
+   */
+  uint32_t score_millionths;
+  /*
+   * The likeliest first.
+   */
+  size_t n_issues;
+  Sfmedir__V1__QualityIssue **issues;
+  /*
+   * The value that its pictures suggest; empty if they were not compared.
+   */
+  char *suggested;
+  /*
+   * The id at which a change of the label takes effect; empty for a series of another site.
+   */
+  ProtobufCBinaryData label_target;
+};
+#define SFMEDIR__V1__QUALITY_ROW__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_row__descriptor) \
+    , NULL, 0, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
+
+
+/*
+ * The extent of a review of the data's quality.
+ */
+struct  Sfmedir__V1__QualitySummary
+{
+  ProtobufCMessage base;
+  uint64_t series;
+  /*
+   * The number of searchable series that have no embedding yet.
+   */
+  uint64_t unembedded;
+  /*
+   * The number of series whose label was compared with their pictures.
+   */
+  uint64_t compared;
+  /*
+   * The number of those whose pictures suggest their own value.
+   */
+  uint64_t agreeing;
+  /*
+   * The compared values, the most frequent first.
+   */
+  size_t n_values;
+  char **values;
+  /*
+   * The most frequent keys of labels among the series.
+   */
+  size_t n_keys;
+  char **keys;
+};
+#define SFMEDIR__V1__QUALITY_SUMMARY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_summary__descriptor) \
+    , 0, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 typedef enum {
@@ -633,10 +801,19 @@ struct  Sfmedir__V1__ListSeriesReply
    * Only in the last message, if the search had words.
    */
   Sfmedir__V1__ApartCounts *apart_counts;
+  /*
+   * The answer to `quality`, the highest scores first.
+   */
+  size_t n_quality;
+  Sfmedir__V1__QualityRow **quality;
+  /*
+   * Only in the last message.
+   */
+  Sfmedir__V1__QualitySummary *quality_summary;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL }
+    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, NULL }
 
 
 /*
@@ -1009,10 +1186,14 @@ struct  Sfmedir__V1__GetFileRequest
    */
   protobuf_c_boolean pseudonymised;
   Sfmedir__V1__Purpose purpose;
+  /*
+   * Whether to return removed and replaced files too, if a data set keeps them.
+   */
+  protobuf_c_boolean frozen;
 };
 #define SFMEDIR__V1__GET_FILE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_request__descriptor) \
-    , {0,NULL}, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED }
+    , {0,NULL}, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0 }
 
 
 /*
@@ -1186,6 +1367,15 @@ struct  Sfmedir__V1__GetFrameRequest
    */
   uint64_t window_width;
   /*
+   * The function of the window. Unspecified: that of the frame's own window.
+   */
+  Sfmedir__V1__WindowFunction window_function;
+  /*
+   * Whether samples stay without the file's VOI table, and a picture file without its shutter. Such
+   * a picture has the file's window.
+   */
+  protobuf_c_boolean is_raw;
+  /*
    * What a stored frame is wanted for. A caller who states research must refuse a reply without
    * `is_for_research`.
    */
@@ -1198,7 +1388,7 @@ struct  Sfmedir__V1__GetFrameRequest
 };
 #define SFMEDIR__V1__GET_FRAME_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_frame_request__descriptor) \
-    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_UNSPECIFIED, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
 
 
 /*
@@ -1403,6 +1593,38 @@ struct  Sfmedir__V1__ChangeListRequest
     , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL }
 
 
+typedef enum {
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION__NOT_SET = 0,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_LIST = 1,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_READ = 2,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_FREEZE = 3,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_DISCARD = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__DATASETS_REQUEST__ACTION__CASE)
+} Sfmedir__V1__DatasetsRequest__ActionCase;
+
+/*
+ * A request about data sets.
+ */
+struct  Sfmedir__V1__DatasetsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The series to freeze.
+   */
+  Sfmedir__V1__SeriesFilter *filter;
+  Sfmedir__V1__DatasetsRequest__ActionCase action_case;
+  union {
+    Sfmedir__V1__DatasetListing *list;
+    Sfmedir__V1__DatasetPlan *freeze;
+    Sfmedir__V1__DatasetReading *read;
+    char *discard;
+  };
+};
+#define SFMEDIR__V1__DATASETS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__datasets_request__descriptor) \
+    , NULL, SFMEDIR__V1__DATASETS_REQUEST__ACTION__NOT_SET, {0} }
+
+
 /*
  * A value that the site's web servers share, such as a token's hash or the login provider.
  */
@@ -1497,6 +1719,21 @@ void   sfmedir__v1__apart_counts__init
 /* Sfmedir__V1__ListSeriesRequest methods */
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message);
+/* Sfmedir__V1__QualityRequest methods */
+void   sfmedir__v1__quality_request__init
+                     (Sfmedir__V1__QualityRequest         *message);
+/* Sfmedir__V1__QualityCase methods */
+void   sfmedir__v1__quality_case__init
+                     (Sfmedir__V1__QualityCase         *message);
+/* Sfmedir__V1__QualityIssue methods */
+void   sfmedir__v1__quality_issue__init
+                     (Sfmedir__V1__QualityIssue         *message);
+/* Sfmedir__V1__QualityRow methods */
+void   sfmedir__v1__quality_row__init
+                     (Sfmedir__V1__QualityRow         *message);
+/* Sfmedir__V1__QualitySummary methods */
+void   sfmedir__v1__quality_summary__init
+                     (Sfmedir__V1__QualitySummary         *message);
 /* Sfmedir__V1__ListedItem methods */
 void   sfmedir__v1__listed_item__init
                      (Sfmedir__V1__ListedItem         *message);
@@ -1569,6 +1806,9 @@ void   sfmedir__v1__get_lists_request__init
 /* Sfmedir__V1__ChangeListRequest methods */
 void   sfmedir__v1__change_list_request__init
                      (Sfmedir__V1__ChangeListRequest         *message);
+/* Sfmedir__V1__DatasetsRequest methods */
+void   sfmedir__v1__datasets_request__init
+                     (Sfmedir__V1__DatasetsRequest         *message);
 /* Sfmedir__V1__SiteSetting methods */
 void   sfmedir__v1__site_setting__init
                      (Sfmedir__V1__SiteSetting         *message);
@@ -1595,6 +1835,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_case__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_issue__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_row__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor;
@@ -1619,6 +1864,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__datasets_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_setting__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_settings__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_health_reply__descriptor;

@@ -51,6 +51,7 @@ struct Route: Sendable {
   private static let api: [Route] = [
     Route("GET /api/cases") { try await CaseRoutes(context: $0).list() },
     Route("GET /api/cases/{id}") { try await CaseRoutes(context: $0).describe() },
+    Route("GET /api/cases/{id}/priors") { try await PriorRoutes(context: $0).compare() },
     Route("POST /api/search") { try await SearchRoutes(context: $0).search() },
     Route("POST /api/queries") { try await SearchRoutes(context: $0).keep() },
     Route("GET /api/queries/{id}/preview") {
@@ -89,6 +90,8 @@ struct Route: Sendable {
     Route("POST /api/imports") { try await TableRoutes(context: $0).importLabels() },
     Route("POST /api/cohorts") { try await TableRoutes(context: $0).cohort() },
     Route("POST /api/middle") { try await ReadingRoutes(context: $0).middle() },
+    Route("POST /api/volumes") { try await VolumeRoutes(context: $0).plan() },
+    Route("POST /api/quality") { try await QualityRoutes(context: $0).review() },
     Route("POST /api/export") { try await ExportRoutes(context: $0).export() },
     Route("POST /api/downloads") { try await ExportRoutes(context: $0).makeTicket() },
     Route("GET /api/downloads/{id}", open: { try await ExportRoutes.download($1, at: $0) }),
@@ -97,6 +100,11 @@ struct Route: Sendable {
     Route("GET /api/lists/{id}") { try await ListRoutes(context: $0).describe() },
     Route("PATCH /api/lists/{id}") { try await ListRoutes(context: $0).change() },
     Route("DELETE /api/lists/{id}") { try await ListRoutes(context: $0).delete() },
+    Route("GET /api/datasets") { try await DatasetRoutes(context: $0).list() },
+    Route("POST /api/datasets") { try await DatasetRoutes(context: $0).freeze() },
+    Route("GET /api/datasets/{set}") { try await DatasetRoutes(context: $0).describe() },
+    Route("DELETE /api/datasets/{set}") { try await DatasetRoutes(context: $0).delete() },
+    Route("GET /api/datasets/{set}/cases") { try await DatasetRoutes(context: $0).cases() },
     Route("GET /api/links") { try await StudyLinkRoutes(context: $0).list() },
     Route("POST /api/links") { try await StudyLinkRoutes(context: $0).make() },
     Route("DELETE /api/links/{id}") { try await StudyLinkRoutes(context: $0).revoke() },

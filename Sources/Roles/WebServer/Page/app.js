@@ -15,6 +15,7 @@ import {
   sentences,
   state,
 } from "/dom.js";
+import { dataset, datasets } from "/datasets.js";
 import { addAttributes } from "/filters.js";
 import { findings } from "/findings.js";
 import { followDrops } from "/drop.js";
@@ -23,6 +24,8 @@ import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
 import { countDoubts, patients } from "/patients.js";
+import { priors } from "/priors.js";
+import { quality } from "/quality.js";
 import { countReview } from "/review-parts.js";
 import { review } from "/review.js";
 import { forgetPictures } from "/stack.js";
@@ -37,14 +40,18 @@ const VIEWS = new Map(
     study: subject,
     search,
     case: single,
+    priors,
     lists,
     list,
     patients,
+    quality,
     review,
     tokens,
     links,
     health,
     findings,
+    datasets,
+    dataset,
   }),
 );
 const FAILURES = new Map(
@@ -70,6 +77,7 @@ function setPerson(person, isNewLogin = false) {
   for (const node of document.querySelectorAll(".logged-in")) node.hidden = !person;
   const onlyResearches = `${person?.roles}` === "researcher";
   $("#to-health").hidden = onlyResearches;
+  $("#to-datasets").hidden = !session.opensFiles();
   if (isLogin) hideAlarms();
   // The view reports it if the site does not answer.
   if (isLogin && person && !onlyResearches) announceAlarms().catch(() => {});
@@ -77,6 +85,7 @@ function setPerson(person, isNewLogin = false) {
   $("#to-patients").hidden = !decides;
   if (isLogin) $("#doubt-count").hidden = true;
   if (isLogin && decides) countDoubts().catch(() => {});
+  $("#to-quality").hidden = !session.opensFiles();
   $("#to-review").hidden = !session.reviews();
   if (isLogin) $("#review-count").hidden = true;
   if (isLogin && session.reviews()) countReview().catch(() => {});
@@ -168,7 +177,8 @@ async function route() {
   if (whole) return location.replace(link(`${view}/${whole.id}`, parameters));
   loginProblem = "";
   for (const node of document.querySelectorAll("nav a")) {
-    node.ariaCurrent = node.hash === `#${{ "": "library", list: "lists" }[view] ?? view}`;
+    const parents = { "": "library", list: "lists", dataset: "datasets" };
+    node.ariaCurrent = node.hash === `#${parents[view] ?? view}`;
   }
   const focus = document.activeElement.id;
   const { title, element, ready } = VIEWS.get(view)?.({ id, parameters, signal }) ?? {
