@@ -209,7 +209,8 @@ class Reading {
       h("b", item.title),
       study.length > 1 ? picker : h("span", !item.isHidden && description(shown)),
     );
-    this.viewer.setMarks(item.isHidden ? [] : drawable(marks));
+    const kept = keptMarks(sliceOf(item.found), item.entry?.view);
+    this.viewer.setMarks(item.isHidden ? [] : [...drawable(marks), ...kept]);
     const onReveal = () => {
       item.isHidden = false;
       this.describe();
@@ -220,8 +221,6 @@ class Reading {
       if (item.card) this.setItems(this.items, this.more);
       if (item.card) this.item.card.ariaCurrent = true;
     };
-    const kept = item.isHidden ? [] : keptMarks(sliceOf(item.found), item.entry?.view);
-    this.viewer.setMarks(kept);
     fill(this.aside, details(shown, { ...item, viewer: this.viewer, marks, onReveal, onChange }));
     if (focus) document.getElementById(focus)?.focus();
   }

@@ -54,15 +54,23 @@ struct PictureStack {
       """
   }
 
-  /// The CSS transform of the square stage that shows the kept zoom and pan, or nil without them.
+  /// The CSS transform of the square stage that shows the kept tile, zoom and pan, or nil without
+  /// them.
   private var transform: String? {
-    guard let (view, header) = kept, view.tile == 0,
-      view.magnification != 1 || view.pan != (0, 0)
-    else { return nil }
-    let side = Double(max(1, header.displayWidth, header.displayHeight))
-    let right = 100 * view.pan.x * Double(header.displayWidth) / side
-    let down = 100 * view.pan.y * Double(header.displayHeight) / side
-    return "scale(\(view.magnification)) translate(\(right)%, \(down)%)"
+    guard let (view, header) = kept else { return nil }
+    let layout = header.display?.layout ?? FrameLayout()
+    let hasTile = (1...max(1, layout.mosaicTiles)).contains(view.tile) && layout.mosaicAcross > 0
+    guard hasTile || view.magnification != 1 || view.pan != (0, 0) else { return nil }
+    let across = hasTile ? layout.mosaicAcross : 1
+    let down = hasTile ? max(1, layout.mosaicDown) : 1
+    let tile = hasTile ? view.tile - 1 : 0
+    // The size of a tile, in hundredths of the stage.
+    let side = Double(max(1, header.displayWidth, header.displayHeight)) / 100
+    let width = Double(max(1, header.displayWidth)) / Double(across) / side
+    let height = Double(max(1, header.displayHeight)) / Double(down) / side
+    let x = width * (view.pan.x + Double(across - 1) / 2 - Double(tile % across))
+    let y = height * (view.pan.y + Double(down - 1) / 2 - Double(tile / across))
+    return "scale(\(100 * view.magnification / max(width, height))) translate(\(x)%, \(y)%)"
   }
 }
 
