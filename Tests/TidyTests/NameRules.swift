@@ -4,7 +4,7 @@ enum NameRules {
   private static let exempt: Set = [
     "customMirror", "debugDescription", "decrement", "defaultCompletionKind", "destroyCounter",
     "allValueStrings", "defaultExecutor", "defaultValueDescription", "makeAsyncIterator",
-    "unownedExecutor",
+    "unownedExecutor", "appendLiteral", "appendInterpolation",
   ]
 
   private struct Declaration {

@@ -12,7 +12,6 @@ from playwright.sync_api import expect
 
 import sfmedir
 from cluster.lab.dicom.sites import Sites
-from cluster.lab.erasures import erase_fully
 from cluster.lab.harness import HOST, free_port, wait_for
 from cluster.lab.priors.test_media import MARKUP, person, referenced, slices, store, unpacked
 
@@ -182,7 +181,7 @@ def test_a_link_follows_a_merge_and_ends_with_a_move_an_objection_or_an_erasure(
     assert ida.statuses() == {404}
     clinic.cluster.command("admin", "study", "withhold", "--patient", ids[3])
     assert uta.statuses() == {404}
-    erase_fully(clinic.cluster, studies[5])
+    clinic.cluster.command("rm", "--erase", "--patient", ids[5])
     assert ria.statuses() == {404}
     assert "Stein" not in str(clinic.api("GET", "links"))
 

@@ -45,7 +45,7 @@ def slices(who, count, **values):
 
 
 def documents(who):
-    """A report, a PDF, a presentation state, a dose and a structure set."""
+    """A report, a PDF, a presentation state, a plan and a structure set."""
     code = attributes(CodeValue="18748-4", CodingSchemeDesignator="LN", CodeMeaning="Report")
     text = attributes(RelationshipType="CONTAINS", ValueType="TEXT", TextValue="No free fluid.")
     dated = {"InstanceNumber": 1, "ContentDate": "20260301", "ContentTime": "1000"}
@@ -61,7 +61,7 @@ def documents(who):
         },
         uid.EncapsulatedPDFStorage: {
             "Modality": "DOC",
-            "EncapsulatedDocument": b"%PDF-1.4",
+            "EncapsulatedDocument": b"%PDF-1.4\n%%EOF",
             "MIMETypeOfEncapsulatedDocument": "application/pdf",
         },
         uid.GrayscaleSoftcopyPresentationStateStorage: {
@@ -71,7 +71,7 @@ def documents(who):
             "PresentationCreationTime": "1000",
             "ReferencedSeriesSequence": [shown],
         },
-        uid.RTDoseStorage: {"Modality": "RTDOSE", "DoseSummationType": "PLAN"},
+        uid.RTPlanStorage: {"Modality": "RTPLAN", "RTPlanLabel": "BOOST"},
         uid.RTStructureSetStorage: {"Modality": "RTSTRUCT", "StructureSetLabel": "LUNG"},
     }
     return [
