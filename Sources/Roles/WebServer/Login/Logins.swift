@@ -125,11 +125,12 @@ struct Logins {
   ) -> [SiteSetting] {
     linkPermission = states.first { !$0.linkPermission.isEmpty }?.linkPermission ?? []
     let all = states.flatMap(\.logins)
-    // A server of an older version revokes a person without deleting the person's study links.
+    // A server of an older version revokes a person or the provider, and keeps their study links.
     let people = all.filter { $0.kind == .revocation && !$0.name.isEmpty }
     for link in all where link.kind == .studyLink {
       let isRevoked =
         revocations[link.digest] != nil || revokedKeys.contains(link.keyDigest)
+        || link.isOfProvider && provider == nil
         || people.contains {
           link.isOf(name: $0.name) && link.creation < $0.end - Self.sessionLifetime
         }
