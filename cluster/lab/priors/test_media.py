@@ -1,8 +1,12 @@
 """Media with a DICOMDIR, as DCMTK, Orthanc, pydicom and a browser read them."""
 
+import collections
 import io
+import os
 import re
+import signal
 import zipfile
+from pathlib import Path
 
 import numpy as np
 import pydicom
@@ -126,14 +130,14 @@ def records(path):
     return found
 
 
-def dcmtk_reads(folder):
-    """DCMTK loads the DICOMDIR by its offsets and writes it again. Returns its remarks."""
-    first = next(path for path in (folder / "DICOM").rglob("IM*"))
-    run("dcmdump", folder / "DICOMDIR")
+def dcmtk_finds(folder, paths):
+    """DCMTK loads the DICOMDIR by its offsets. Returns the number of files whose record it finds."""
+    assert run("dcmdump", folder / "DICOMDIR").stderr == ""
     options = ["--append", "-Nxc", "-Nec", "-Nrc", "--invent", "--invent-patient-id"]
-    done = run("dcmmkdir", *options, first.relative_to(folder), cwd=folder, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stderr
+    files = [Path(path).relative_to(folder) for path in paths.values()]
+    remarks = run("dcmmkdir", *options, *files, cwd=folder, check=False).stderr
+    assert "DICOMDIR" not in remarks
+    return remarks.count("directory record for this SOP instance already exists")
 
 
 def test_dcmtk_makes_the_same_records_and_orthanc_imports_the_zip(lab, clinic):
@@ -165,7 +169,7 @@ def test_dcmtk_makes_the_same_records_and_orthanc_imports_the_zip(lab, clinic):
         assert expected.keys() == ours.keys()
         for name, keys in expected.items():
             assert {key: ours[name].get(key, "absent") for key in keys} == keys
-    assert dcmtk_reads(folder) == ""
+    assert dcmtk_finds(folder, paths) == len(paths)
     assert records(folder / "DICOMDIR") == ours
 
     pacs = Orthanc(lab, "PACS")
@@ -223,22 +227,43 @@ def test_media_are_of_one_person_and_include_a_withheld_one(lab, clinic):
     assert not file.exists()
 
 
+def test_media_name_a_damaged_file_and_are_not_written_without_a_lost_one(lab):
+    sites = Sites(lab, mu="cache_bytes = 0\n")
+    whole, cut = slices(person(), 2)
+    study = store(sites, [whole])
+    sites.cluster.command("upload", *sites.write([encoded(cut)[:-999]]), check=False)
+    file = lab.folder() / "study.zip"
+    assert sites.cluster.command("export", file, study, "--media")[-1]["damaged"] == 1
+    folder = unpacked(lab, file)
+    assert list(referenced(folder)) == [whole.SOPInstanceUID]
+    assert [path.read_bytes() for path in folder.glob("OTHER/*")] == [encoded(cut)[:-999]]
+    assert "already damaged" in (folder / "index.html").read_text()
+    sites.cluster.command("export", file, study, "--media", refusal="exists")
+    file.unlink()
+    for slave in ["scs-1", "scs-2", "scs-3"]:
+        os.kill(sites.cluster.pid(slave), signal.SIGKILL)
+    assert sites.run("export", file, study, "--media")[0] != 0
+    assert list(file.parent.iterdir()) == []
+
+
 def test_real_files_make_media_that_dcmtk_and_orthanc_accept(lab, data):
     sites = Sites(lab)
-    lines = sites.cluster.command("upload", data, check=False)
-    stored = {one["file_id"]: one for one in lines if one["type"] == "file" and one.get("file_id")}
+    sites.cluster.command("upload", data, check=False)
+    stored = collections.Counter()
+    for series in sites.lines("series", "ls", "--all"):
+        stored[series["study_id"]] += series["files"]
     pacs = Orthanc(lab, "PACS", OverwriteInstances=True, SyncStorageArea=False)
-    counts = {"media": 0, "files": 0, "imported": 0, "others": 0}
-    for study in sorted({one["study_id"] for one in stored.values()}):
+    counts = {"media": 0, "files": 0, "found by DCMTK": 0, "imported": 0, "others": 0}
+    for study in sorted(stored):
         file = media(lab, sites, study)
         folder = unpacked(lab, file)
         others = len(list(folder.glob("OTHER/*")))
         paths = referenced(folder) if (folder / "DICOMDIR").exists() else {}
-        assert len(paths) + others == sum(one["study_id"] == study for one in stored.values())
+        assert len(paths) + others == stored[study]
         counts["others"] += others
         if not paths:
             continue
-        assert "DICOMDIR" not in dcmtk_reads(folder)
+        counts["found by DCMTK"] += dcmtk_finds(folder, paths)
         answer = pacs.http.post("instances", content=file.read_bytes()).raise_for_status().json()
         counts["media"] += 1
         counts["files"] += len(paths)

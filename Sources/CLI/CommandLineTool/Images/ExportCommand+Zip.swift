@@ -34,7 +34,7 @@ extension ExportCommand {
     var summary: JSONObject = [
       "type": "summary", "path": .string(folder), "exported": JSONValue(subjects.files),
       "pictures": JSONValue(counts.pictures), "undrawn": JSONValue(counts.undrawn),
-      "withheld": JSONValue(export.plan.withheld.files),
+      "damaged": JSONValue(counts.damaged), "withheld": JSONValue(export.plan.withheld.files),
       "not_pseudonymised": JSONValue(export.plan.notPseudonymised.files),
     ]
     subjects.add(to: &summary)
@@ -45,6 +45,11 @@ extension ExportCommand {
     output.print("\(printable(folder)): \(content); unpack it, and open index.html")
     if counts.undrawn > 0 {
       output.remark("the pages lack \(Units.count(counts.undrawn, "frame")) that cannot be drawn")
+    }
+    if counts.damaged > 0 {
+      output.remark(
+        "the folder OTHER has \(Units.count(counts.damaged, "file")) that the archive got damaged;"
+          + " the DICOMDIR lists only intact ones")
     }
     return .success
   }

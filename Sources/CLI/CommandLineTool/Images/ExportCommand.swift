@@ -50,8 +50,8 @@ struct ExportCommand: ClusterCommand {
       match it is in a line {"type":"left_out"}), and with --all omitted_list_entries. With --all, \
       a line {"type":"not_exported"} with held_files counts the removed files that a legal hold \
       keeps here. With --media or --pages there are no lines for files, and the summary has path, \
-      exported, series, studies, patients, pictures, undrawn, withheld and not_pseudonymised; with \
-      --pages also left_out_cases and left_out_notes.
+      exported, series, studies, patients, pictures, undrawn, damaged, withheld and \
+      not_pseudonymised; with --pages also left_out_cases and left_out_notes.
 
       Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
       their check; 65 a Patient ID may mean several people; 66 nothing matches; 74 the folder \

@@ -110,7 +110,7 @@ function show({ url, code, recipient, ends_at: end }) {
     h("p", `It works until ${day(end)}. Link and code are shown only now.`),
     h("p", h("b", "1. Send the link"), ", for example by e-mail."),
     h("div.handover-secret", h("pre", url), copy("link", url)),
-    h("p", h("b", "2. Pass the code on another way"), ", by telephone or on paper."),
+    h("p", h("b", "2. Pass the code on separately"), ", by telephone or on paper."),
     h("div.handover-secret", h("pre.handover-code", grouped), copy("code", grouped)),
     h("div.row", button("Done", () => node.close(), { className: "primary" })),
   );

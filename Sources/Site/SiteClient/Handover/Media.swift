@@ -21,6 +21,8 @@ package struct BrowsableCounts: Sendable {
   package var pictures = 0
   /// The number of frames that could not be drawn.
   package var undrawn = 0
+  /// The number of files that were damaged when they were stored.
+  package var damaged = 0
 }
 
 /// Studies as on a patient's CD: DICOM files with their DICOMDIR, and an index page with pictures
@@ -108,6 +110,7 @@ package struct Media: BrowsableExport {
       counts.pictures += drawn.count
       counts.undrawn += shown.count - drawn.count
     }
+    counts.damaged = files.damagedFiles
     var omissions = files.omissions
     for omission in plan.withheld + plan.notPseudonymised { omissions.add(omission) }
     if !omissions.isEmpty { try await zip.add(omissions.bytes, named: OmissionTable.fileName) }
@@ -126,6 +129,7 @@ package struct Media: BrowsableExport {
     let site: Site
     private(set) var directory = MediaDirectory()
     private(set) var omissions = OmissionTable()
+    private(set) var damagedFiles = 0
     private var otherFiles = 0
 
     init(zip: ZipStream, site: Site) {
@@ -138,8 +142,15 @@ package struct Media: BrowsableExport {
         Give your doctor the whole ZIP file or folder. Medical programs open the original files \
         through the file DICOMDIR.
         """
-      let others: Markup = " The folder OTHER has original files that are not in DICOM format."
-      return "<p>\(dicom.only(if: !directory.isEmpty))\(others.only(if: otherFiles > 0))</p>"
+      let others: Markup = " The folder OTHER has original files that no DICOMDIR can list."
+      let damaged: Markup = """
+        <p class="problem">Files that were already damaged when the archive got them: \
+        \(damagedFiles). They are in the folder OTHER.</p>
+        """
+      return """
+        <p>\(dicom.only(if: !directory.isEmpty))\(others.only(if: otherFiles > damagedFiles))</p>
+        \(damaged.only(if: damagedFiles > 0))
+        """
     }
 
     mutating func add(_ files: [FileEntry]) async throws {
@@ -172,7 +183,10 @@ package struct Media: BrowsableExport {
     ) async throws {
       var path: String?
       var newStart: (bytes: [UInt8], replaces: Int) = ([], 0)
-      if file.metadata?.dicom != nil {
+      // A reader of media may give up at the first listed file that it cannot parse.
+      let isDamaged = file.metadata?.damage.isEmpty == false
+      if isDamaged { damagedFiles += 1 }
+      if file.metadata?.dicom != nil, !isDamaged {
         let limit = Media.headerBytes
         var start = try await stream.header(maximumBytes: limit) ?? []
         if start.isEmpty { start = try await stream.peek(limit) }

@@ -21,7 +21,7 @@ struct PictureStack {
       <div class="stage">
       <div class="view\(kept?.view.isInverted == true ? " inverted" : "")" \
       data-transform="\(transform ?? "")">
-      <img src="\(sources[start])" alt="Medical picture">\(boxes)
+      <img src="\(sources[start])" alt="Medical picture" loading="lazy">\(boxes)
       </div>
       </div>
       <p class="problem" role="alert" hidden>\(failure)</p>

@@ -101,10 +101,10 @@ package struct StudyPage {
       <h2>\(titles.distinct[0])</h2>
       <p class="muted">\([person, date].distinct.joined(separator: " · "))</p>
       </header>
+      \(whole.map { Markup("<div><h3>Report</h3>\n<p class=\"text\">\($0)</p></div>\n") })
       <div class="grid">
       \(study.compactMap(\.figure))
       </div>
-      \(whole.map { Markup("<h3>Report</h3>\n<p class=\"text\">\($0)</p>\n") })
       \(further.only(if: documents > 0))
       </section>
 

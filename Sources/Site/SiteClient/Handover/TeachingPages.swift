@@ -81,7 +81,7 @@ package struct TeachingPages: BrowsableExport {
     let years = row.dicom.age.last == "Y" ? Int(row.dicom.age.dropLast()) : nil
     let facts = [
       row.plainModality, row.dicom.bodyPart.lowercased(), row.dicom.plane,
-      years.map { $0 >= 90 ? "90 years or more" : "\($0) years" } ?? "",
+      years.map { $0 >= 90 ? "90 years or more" : "\($0)\u{A0}years" } ?? "",
       ["F": "female", "M": "male"][row.dicom.sex] ?? "",
     ]
     let first = max(0, place - Self.neighbours)
@@ -161,7 +161,7 @@ package struct TeachingPages: BrowsableExport {
       """
     let content: Markup = """
       <nav class="row">
-      <a class="gap" href="index.html">\(title)</a>
+      <a class="gap" href="index.html">All cases: \(title)</a>
       \(button("Previous case", to: index - 1))\(button("Next case", to: index + 1))
       </nav>
       <div class="case">
