@@ -32,6 +32,12 @@ public struct NearCopies: Sendable {
 
   private var pictures: [Picture] = []
 
+  /// The ratios below which a pair is nearly always a copy, and below which it usually is one.
+  public static let certainRatio: Float = 0.1
+  public static let probableRatio: Float = 0.35
+  private static let doubtfulRatio: Float = 0.7
+  /// The distance of descriptors that compression and scaling stay below.
+  private static let sameBelow = 50
   /// The squared length of a sketch, in which its values use the range of a byte.
   private static let sketchSquare: Float = 280 * 280
   /// For each value of an embedding, the value of the sketch to which it adds, and its sign.
@@ -55,14 +61,21 @@ public struct NearCopies: Sendable {
 
   /// Returns the best pair of pictures for each pair of items, the surest first. Of many equal
   /// copies it has enough pairs to connect them all.
-  public func pairs() -> [Pair] {
-    var found = pairs(among: Array(pictures.indices), ratioBelow: 0.2, distanceBelow: 5000) {
-      $0.descriptor
+  ///
+  /// - Parameter withDoubts: adds pairs of single pictures up to a ratio at which most are no
+  ///   copies. Only these find a picture that was cut at its edges.
+  public func pairs(withDoubts: Bool = false) -> [Pair] {
+    var found = pairs(among: Array(pictures.indices), by: \.descriptor) { _, _, distance in
+      distance < 6000 ? Self.probableRatio : 0
     }
     let embedded = pictures.indices.filter { pictures[$0].sketch != nil }
+    let counts = Dictionary(embedded.map { (pictures[$0].item, 1) }, uniquingKeysWith: +)
     for (_, some) in Dictionary(grouping: embedded, by: { pictures[$0].encoder }) {
-      found += pairs(among: some, ratioBelow: 0.3, distanceBelow: Int(0.3 * Self.sketchSquare)) {
-        $0.sketch ?? $0.descriptor
+      found += pairs(among: some, by: { $0.sketch ?? $0.descriptor }) { one, other, distance in
+        guard Float(distance) < 0.1 * Self.sketchSquare else { return 0 }
+        // Among the many slices of two series, some are that close by chance.
+        let areSingle = counts[one.item] == 1 && counts[other.item] == 1
+        return withDoubts && areSingle ? Self.doubtfulRatio : Self.probableRatio
       }
     }
     found.sort {
@@ -72,35 +85,31 @@ public struct NearCopies: Sendable {
     return found.filter { seen.insert([$0.first, $0.second]).inserted }
   }
 
+  /// - Parameter limit: returns the ratio below which two pictures at a distance are a pair.
   private func pairs(
-    among members: [Int], ratioBelow: Float, distanceBelow: Int, by vector: (Picture) -> Descriptor
+    among members: [Int], by vector: (Picture) -> Descriptor,
+    limit: (Picture, Picture, _ distance: Int) -> Float
   ) -> [Pair] {
     let graph = NeighbourGraph(
       members.map { vector(pictures[$0]) }, owners: members.map { pictures[$0].person })
     var found: [Pair] = []
     for one in members.indices {
-      for (other, distance) in graph.neighbours(of: one) where distance < distanceBelow {
+      for (other, distance) in graph.neighbours(of: one) {
         let ends = [members[one], members[other]].sorted { pictures[$0].item < pictures[$1].item }
-        let isSame = areSame(pictures[ends[0]], pictures[ends[1]])
+        let (first, second) = (pictures[ends[0]], pictures[ends[1]])
+        let isSame = first.descriptor.distance(to: second.descriptor) < Self.sameBelow
         let usual = min(graph.usualDistance(of: one), graph.usualDistance(of: other))
-        guard isSame || Float(distance) < ratioBelow * Float(usual) else { continue }
+        guard isSame || Float(distance) < limit(first, second, distance) * Float(usual) else {
+          continue
+        }
         found.append(
           Pair(
-            first: pictures[ends[0]].item, second: pictures[ends[1]].item, firstPicture: ends[0],
+            first: first.item, second: second.item, firstPicture: ends[0],
             secondPicture: ends[1], isSame: isSame,
             ratio: isSame ? 0 : Float(distance) / Float(usual)))
       }
     }
     return found
-  }
-
-  private func areSame(_ one: Picture, _ other: Picture) -> Bool {
-    var embeddings: Float?
-    if let first = one.sketch, let second = other.sketch, one.encoder == other.encoder {
-      embeddings = Float(first.distance(to: second)) / Self.sketchSquare
-    }
-    let distance = one.descriptor.distance(to: other.descriptor)
-    return Likeness(distance: distance, embeddings: embeddings) == .samePicture
   }
 
   private static func sketch(of embedding: Embedding) -> Descriptor {

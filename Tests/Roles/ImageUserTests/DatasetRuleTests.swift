@@ -34,10 +34,22 @@ import Testing
     all[0].former = [.test]
     all[1].former = [.train]
     all[2].former = [.test]
-    let split = PersonSplit(all, links: [(0, 5), (5, 1), (2, 6), (7, 8)], shares: [50, 25, 25])
+    let links = [(0, 5), (5, 1), (2, 6), (7, 8)].map { PersonSplit.Link($0, $1) }
+    let split = PersonSplit(all, links: links, shares: [50, 25, 25])
     #expect([0, 1, 5, 2, 6].map { split.parts[$0] } == [.train, .train, .train, .test, .test])
     #expect(split.parts[7] == split.parts[8] && counts(split.parts) == [10, 5, 5])
     #expect(split.moved == 1 && split.joined == 7)
+  }
+
+  @Test func weakLinksMoveNobodyAndChainNoLargeGroup() {
+    var all = people(Array(repeating: "a", count: 100))
+    all[0].former = [.test]
+    all[1].former = [.train]
+    let chain = (0..<99).map { PersonSplit.Link($0, $0 + 1, $0 < 50 ? .probable : .doubtful) }
+    let split = PersonSplit(all, links: chain, shares: [70, 15, 15])
+    #expect(split.parts[..<6] == [.test, .train, .train, .train, .train, .train])
+    #expect(
+      split.moved == 0 && zip(counts(split.parts), [70, 15, 15]).allSatisfy { abs($0 - $1) < 3 })
   }
 
   @Test(arguments: [40, 400]) func onlyCopiesArePairs(count: Int) throws {

@@ -81,7 +81,7 @@ struct DatasetSheet {
       let auroc = Units.fixed(Double(one.auroc) / 1e6, digits: 2)
       output.print(printable("\(one.value) from the \(one.property) alone: AUROC \(auroc)"))
     }
-    output.print("kept together for near copies or proposed merges: \(set.joinedPersons) patients")
+    output.print("kept together for possible copies or merges: \(set.joinedPersons) patients")
     if set.unembeddedCases > 0 {
       output.print(
         "compared without an embedding: \(Units.count(Int(set.unembeddedCases), "case"))")

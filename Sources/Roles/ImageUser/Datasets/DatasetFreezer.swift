@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import Similarity
 import SiteRules
 
 /// Turns a selection into a version of a data set (docs/design/datasets.md#freezing).
@@ -67,7 +68,7 @@ struct DatasetFreezer {
   ) -> PersonSplit {
     let numbers = selection.candidates.map { selection.people[$0.patient] ?? 0 }
     var people = Array(repeating: PersonSplit.Person(lot: 0), count: selection.people.count)
-    var links = selection.copies.pairs().map { (numbers[$0.first], numbers[$0.second]) }
+    var links: [PersonSplit.Link] = []
     for (candidate, number) in zip(selection.candidates, numbers) {
       let bits = UInt64(bigEndian: candidate.patient.bytes, at: 8) ?? 0
       people[number].lot = SplitMix64.mixed(bits ^ UInt64(set.seed))
@@ -75,7 +76,13 @@ struct DatasetFreezer {
       for value in candidate.value.targets.isEmpty ? [""] : candidate.value.targets {
         people[number].cases[value, default: 0] += 1
       }
-      links += candidate.doubted.compactMap { selection.people[$0].map { (number, $0) } }
+      links += candidate.doubted.compactMap { selection.people[$0] }.map { .init(number, $0) }
+    }
+    for pair in selection.copies.pairs(withDoubts: true) {
+      let strength: PersonSplit.Link.Strength =
+        pair.ratio < NearCopies.certainRatio
+        ? .certain : pair.ratio < NearCopies.probableRatio ? .probable : .doubtful
+      links.append(.init(numbers[pair.first], numbers[pair.second], strength))
     }
     return PersonSplit(people, links: links, shares: set.shares)
   }

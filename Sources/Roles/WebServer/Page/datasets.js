@@ -178,7 +178,7 @@ function omissions(card) {
     h(
       "section.ds-section",
       h("h3", "Near copies"),
-      h("p", `${together} had to stay with others, for a near copy or a proposed merge.`),
+      h("p", `${together} stay with others, for a possible copy or a proposed merge.`),
       card.unembedded_cases > 0 &&
         h("p.muted", `${plain} had no embedding, so their mirrored or cut copies may be missed.`),
     ),

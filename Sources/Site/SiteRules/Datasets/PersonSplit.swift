@@ -14,6 +14,26 @@ package struct PersonSplit: Sendable {
     package init(lot: UInt64) { self.lot = lot }
   }
 
+  /// Two people who should be in one part.
+  package struct Link: Sendable {
+    package enum Strength: Sendable {
+      /// The link holds even if a person must leave their former part for it.
+      case certain
+      /// These hold only while their group stays small, so that false ones cannot chain all people.
+      case probable, doubtful
+    }
+
+    let one: Int
+    let other: Int
+    let strength: Strength
+
+    package init(_ one: Int, _ other: Int, _ strength: Strength = .certain) {
+      self.one = one
+      self.other = other
+      self.strength = strength
+    }
+  }
+
   /// The part of each person.
   package private(set) var parts: [DatasetSplit]
   /// The number of people who are linked with others.
@@ -35,9 +55,9 @@ package struct PersonSplit: Sendable {
   private static let rareBelow = 4
 
   /// - Parameters:
-  ///   - links: pairs of people who must be in one part.
+  ///   - links: the strongest first.
   ///   - shares: the percentages of the parts, of which at least one is not 0.
-  package init(_ people: [Person], links: [(Int, Int)], shares: [UInt32]) {
+  package init(_ people: [Person], links: [Link], shares: [UInt32]) {
     parts = Array(repeating: .train, count: people.count)
     let (groups, totals) = Self.groups(of: people, links: links)
     var counts = Array(repeating: Array(repeating: 0.0, count: totals.count), count: shares.count)
@@ -63,13 +83,13 @@ package struct PersonSplit: Sendable {
   }
 
   /// Returns the groups in the order in which they are placed, and the cases of each stratum.
-  private static func groups(of people: [Person], links: [(Int, Int)]) -> ([Group], [Double]) {
+  private static func groups(of people: [Person], links: [Link]) -> ([Group], [Double]) {
     let all = people.reduce(into: [String: Int]()) { $0.merge($1.cases, uniquingKeysWith: +) }
     let frequent = all.filter { $0.value >= rareBelow }.keys.sorted()
     let strata = Dictionary(uniqueKeysWithValues: zip(frequent, 1...))
     var totals = Array(repeating: 0.0, count: frequent.count + 1)
     var groups: [Int: Group] = [:]
-    for (member, root) in roots(of: people.count, links: links).enumerated() {
+    for (member, root) in roots(of: people, links: links).enumerated() {
       let person = people[member]
       var group = groups.removeValue(forKey: root) ?? Group()
       group.members.append(member)
@@ -92,8 +112,11 @@ package struct PersonSplit: Sendable {
   }
 
   /// Returns for each person the first one with whom the links connect them.
-  private static func roots(of count: Int, links: [(Int, Int)]) -> [Int] {
+  private static func roots(of people: [Person], links: [Link]) -> [Int] {
+    let count = people.count
     var parents = Array(0..<count)
+    var sizes = Array(repeating: 1, count: count)
+    var former = people.map { $0.former.map(\.rawValue).min() }
     func root(_ start: Int) -> Int {
       var at = start
       while parents[at] != at {
@@ -102,9 +125,20 @@ package struct PersonSplit: Sendable {
       }
       return at
     }
-    for (one, other) in links {
-      let ends = [root(one), root(other)].sorted()
+    for link in links {
+      let ends = [root(link.one), root(link.other)].sorted()
+      let size = sizes[ends[0]] + sizes[ends[1]]
+      let parts = Set(ends.compactMap { former[$0] })
+      let holds =
+        switch link.strength {
+        case .certain: true
+        case .probable: parts.count < 2 && size <= max(3, count / 20)
+        case .doubtful: parts.count < 2 && size <= min(3, count / 10)
+        }
+      guard holds, ends[0] != ends[1] else { continue }
       parents[ends[1]] = ends[0]
+      sizes[ends[0]] = size
+      former[ends[0]] = parts.min()
     }
     return (0..<count).map(root)
   }
