@@ -5,15 +5,20 @@
     hits = db.search(["case.dcm"], k=10)
 """
 
-from sfmedir._archive import Archive, IncompleteUpload, connect
+from sfmedir._archive import Archive, connect
+from sfmedir._card import Card
+from sfmedir._dataset import Dataset
+from sfmedir._dataset_reader import CaseDropped
+from sfmedir._datasets import Datasets
 from sfmedir._findings import Findings
 from sfmedir._http import Error
 from sfmedir._patients import Patients
 from sfmedir._review import Review
 from sfmedir._series import IncompleteSeries
 from sfmedir._tables import Cases
+from sfmedir._upload import IncompleteUpload
 from sfmedir._volume import Volume
 
 __all__ = [
-    "Archive", "Cases", "Error", "Findings", "IncompleteSeries", "IncompleteUpload", "Patients",
-    "Review", "Volume", "connect"]
+    "Archive", "Card", "CaseDropped", "Cases", "Dataset", "Datasets", "Error", "Findings",
+    "IncompleteSeries", "IncompleteUpload", "Patients", "Review", "Volume", "connect"]

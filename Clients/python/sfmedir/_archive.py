@@ -18,6 +18,7 @@ from tqdm.auto import tqdm
 
 from sfmedir import _duplicates, _quality, _series, _volume
 from sfmedir._answers import Answers
+from sfmedir._datasets import Datasets
 from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
 from sfmedir._findings import Findings
 from sfmedir._http import Connection, Error, checked
@@ -26,7 +27,7 @@ from sfmedir._patients import Patients
 from sfmedir._priors import Priors
 from sfmedir._review import Review
 from sfmedir._tables import Cases, case_table, content_of, feature_table, label_rows, read_manifest
-from sfmedir._upload import COLUMNS, Upload, digest
+from sfmedir._upload import COLUMNS, IncompleteUpload, Upload, digest
 from sfmedir._work import Place, files_in, in_batches, in_parallel, progress
 
 Named = pd.DataFrame | str | Iterable[str]
@@ -50,14 +51,6 @@ def connect(
     return Archive(Connection(url, token, authority))
 
 
-class IncompleteUpload(Error):
-    """Some files have failed or are damaged. `table` has the outcome of each file."""
-
-    def __init__(self, detail: str, table: pd.DataFrame | None = None):
-        super().__init__(detail, 400)
-        self.table = table
-
-
 class Archive:
     """Methods raise `sfmedir.Error`. They wait up to a minute for a server that restarts.
 
@@ -78,6 +71,7 @@ class Archive:
         self.priors = Priors(connection, self._id, self._table)
         self.review = Review(connection)
         self.findings = Findings(connection)
+        self.datasets = Datasets(connection, self._ids)
         self.person: dict[str, Any] = connection.retrying(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
         connection.add_stand_ins(self.person.get("stand_ins", []))

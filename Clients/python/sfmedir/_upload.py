@@ -6,7 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from sfmedir._http import Connection, checked
+import pandas as pd
+
+from sfmedir._http import Connection, Error, checked
 from sfmedir._tables import LabelRow
 
 COLUMNS = ["path", "id", "outcome", "detail", "series_id", "study_id", "patient_id", "reason"]
@@ -16,6 +18,14 @@ REQUEST_FILES, REQUEST_BYTES = 200, 64_000_000
 DIGESTS_AT_ONCE = 1000
 # An archive is answered when all its files are stored.
 ANSWER_SECONDS = 3600
+
+
+class IncompleteUpload(Error):
+    """Some files have failed or are damaged. `table` has the outcome of each file."""
+
+    def __init__(self, detail: str, table: pd.DataFrame | None = None):
+        super().__init__(detail, 400)
+        self.table = table
 
 
 class Upload:

@@ -33,17 +33,18 @@ def test_the_notebook_of_the_python_package_gives_the_right_results(hospital, mo
     monkeypatch.setenv("SFMEDIR_TOKEN", hospital.token())
     with contextlib.chdir(folder), warnings.catch_warnings(action="error", category=UserWarning):
         warnings.filterwarnings("ignore", ".* have no embedding")
+        warnings.filterwarnings("ignore", "brain:1: ")
         for cell in json.loads((PACKAGE / "tour.ipynb").read_text())["cells"]:
-            if cell["cell_type"] == "code":
+            # The check 'datasets' has PyTorch, and runs all cells.
+            if cell["cell_type"] == "code" and "torch" not in cell["metadata"].get("tags", []):
                 exec("".join(cell["source"]), seen)
     db, hits = seen["db"], seen["hits"]
     assert set(seen["gliomas"].diagnosis) == {"glioma"} and len(hits) > 4
     assert "data:image/jpeg" in hits[hits["rank"] == 1]._repr_html_()
-    cohort = pd.read_csv(folder / "cohort/cohort.csv")
-    assert set(cohort.groupby("patient_id").split.nunique()) == {1} and cohort.split.nunique() == 2
-    assert len(list(folder.glob("cohort/*/*.nii.gz"))) == len(cohort)
+    cohort = seen["data"].cases
+    assert set(cohort.groupby("person").split.nunique()) == {1} and cohort.split.nunique() == 2
     assert list(seen["features"].index) == list(cohort.id)
-    assert db.undo(seen["saved"]).undone == len(cohort)
+    db.datasets.delete("brain:1")
     db.export(seen["gliomas"], folder / "gliomas")
     originals = {path.read_bytes() for path in (folder / "archive/S5-1002").iterdir()}
     assert originals <= {path.read_bytes() for path in (folder / "gliomas").glob("*/*/*/*")}
