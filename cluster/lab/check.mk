@@ -136,6 +136,15 @@ page: python ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENT
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/page
 
+# The short tests need no PyTorch, so they run in the suite's own environment.
+DATASETS = $(if $(filter short,$(STEPS)),,datasets)
+datasets: ENVIRONMENT = .build-lab/$(or $(DATASETS),python)
+datasets: ## test frozen sets, their loader and volumes; SERIES= STEPS=short ARGUMENTS=--help
+	@cluster/python-environment.sh $(ENVIRONMENT) cluster/lab/$(DATASETS:%=%/)requirements.txt
+	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/datasets
+
 # MLServer does not run with Debian 13's Python.
 search: python ## measure words, groups, examples, boxes and an inference server; DATA=data sets
 	@cluster/install-dependencies.sh chromium fonts-liberation

@@ -38,6 +38,7 @@ def pytest_addoption(parser):
     add("--shards", type=int, default=0, help="postgresql: the shards for the Swift tests")
     add("--seeds", type=int, default=20, help="restore, simulation: the number of workloads")
     add("--studies", type=int, default=5000, help="mirror: the size of the PACS")
+    add("--frozen", type=int, default=100_000, help="datasets: the series of the larger set")
     add("--stamps", type=int, default=101, help="pixels: the seed of the stamped names")
     add("--calls", type=int, default=150, help="restore: the steps of each workload")
     add("--packages", type=existing, help="machines, ec2: the folder with the Debian packages")

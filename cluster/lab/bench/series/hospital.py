@@ -86,6 +86,17 @@ def _day(run, cluster, sources):
     run.report("journal_gb", "GB of journal on each slave", _written_since(cluster, 0) / 1e9)
 
 
+def fill(cluster, series):
+    """Stops a cluster with one master and one object, and gives it so many synthetic series."""
+    cluster.sfmedir("bench", "fill", "--dir", cluster.folder, "--series", series,
+                    program="sfmedir-lab", seconds=LONG_SECONDS)
+    # The master would distrust real slaves, because they lack the synthetic shadows.
+    _change(cluster, "UPDATE placements SET slave = replace(slave, 'scs', 'off')"
+            " WHERE object_id != (SELECT object_id FROM objects WHERE number = 1)")
+    _checkpoint(cluster)
+    cluster.dev("down")
+
+
 @contextlib.contextmanager
 def _filled(run, files=SLICES, web=False):
     """Yields a stopped cluster with all series, and the files of the real one."""
@@ -94,14 +105,7 @@ def _filled(run, files=SLICES, web=False):
     paths = slices.write(sources[len(sources) // 2 :][:1], run.scratch / "series", files)
     with run.cluster("--masters", 1, "--slaves", 3, "--no-repair", web=web) as cluster:
         cluster.command("upload", *paths)
-        cluster.sfmedir(
-            "bench", "fill", "--dir", cluster.folder, "--series", run.options.hospital,
-            program="sfmedir-lab", seconds=LONG_SECONDS)
-        # The master would distrust real slaves, because they lack the synthetic shadows.
-        _change(cluster, "UPDATE placements SET slave = replace(slave, 'scs', 'off')"
-                " WHERE object_id != (SELECT object_id FROM objects WHERE number = 1)")
-        _checkpoint(cluster)
-        cluster.dev("down")
+        fill(cluster, run.options.hospital)
         size = state_bytes(cluster)
         run.report("state_gb", f"GB of a master with {run.options.hospital:,} series", size / 1e9)
         yield cluster, paths
