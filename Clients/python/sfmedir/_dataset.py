@@ -68,13 +68,21 @@ class Dataset(Sequence[Any]):
         return str(self._reader.about["digest"])
 
     @property
+    def citation(self) -> str:
+        """The name, the version and the digest, and that of the rest if cases have dropped out."""
+        about = self._reader.about
+        rest = f"; without {self.dropped} cases, SHA-256 {about['present_digest']}"
+        text = f"{self._reader.reference}, frozen on {about['frozen_at'][:10]}"
+        return f"{text}, SHA-256 {self.digest}{rest if self.dropped else ''}"
+
+    @property
     def dropped(self) -> int:
         """The number of frozen cases that the whole set lacked when it was opened."""
         return int(self._reader.about["dropped"])
 
     @property
     def classes(self) -> list[str]:
-        """The values of the target by their labels; "" if all its cases have dropped out."""
+        """The values of the target by their labels; "" if the set has no such case now."""
         return list(self._reader.about["classes"])
 
     @property

@@ -52,7 +52,8 @@ class Cache:
 
     def __init__(self, http: Connection, folder: Place):
         self._http, self._folder = http, Path(folder).expanduser().absolute()
-        self._cleaned_at = time.time()
+        # Its date says when any process has last cleaned the folder.
+        self._mark = self._folder / "cleaned"
 
     def _path(self, id: str, number: int, allow_missing: bool) -> Path:
         return self._folder / f"set-{id}" / f"{number}.{LAYOUT}{'m' * allow_missing}.npy"
@@ -86,23 +87,31 @@ class Cache:
             Path(name).unlink(missing_ok=True)
 
     def is_due(self) -> bool:
-        return abs(time.time() - self._cleaned_at) > CLEAN_SECONDS
+        try:
+            return abs(time.time() - self._mark.stat().st_mtime) > CLEAN_SECONDS
+        except FileNotFoundError:
+            return True
 
     def clean(self) -> int:
-        """Returns the number of deleted cases. The sets of other archives stay as they are."""
-        self._cleaned_at = time.time()
+        """Returns the number of deleted cases. A set that the archive does not list goes too."""
+        self._folder.mkdir(0o700, parents=True, exist_ok=True)
+        self._mark.touch()
+        folders = list(self._folder.glob("set-" + "[0-9a-f]" * 16))
+        listed = self._http.request("GET", "datasets").json()["datasets"]
+        sets = {f"set-{about['id']}": about for about in listed if not about["deleted"]}
         deleted = 0
-        for about in self._http.request("GET", "datasets").json()["datasets"]:
-            folder = self._folder / f"set-{about['id']}"
+        for folder in folders:
             named = ((re.match(r"(\d+)\.", path.name), path) for path in folder.glob("*"))
             files = [(int(match[1]), path) for match, path in named if match]
             numbers = [number for number, _ in files]
-            reference = f"{about['name']}:{about['version']}"
-            left = remaining(self._http, reference, about["id"], numbers)
+            left: set[int] = set()
+            if about := sets.get(folder.name):
+                reference = f"{about['name']}:{about['version']}"
+                left = remaining(self._http, reference, about["id"], numbers)
             for number, path in files:
                 if number not in left:
                     path.unlink(missing_ok=True)
             deleted += len(set(numbers) - left)
-            if about["deleted"]:
+            if not about:
                 shutil.rmtree(folder, ignore_errors=True)
         return deleted

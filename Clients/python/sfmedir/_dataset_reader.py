@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import numpy as np
-import pydicom
 from numpy.typing import NDArray
 from PIL import Image, ImageOps, ImageSequence
 
@@ -121,15 +120,7 @@ class Reader:
         if case["format"] != "dicom":
             return _of_frames([frame for file in files for frame in _frames_of_picture(file)])
         names = [{"id": id} for id in case["files"]]
-        try:
-            volume = _series.load(self._http, files, names, allow_missing=self._allow_missing)
-        except ValueError as error:
-            scans = (pydicom.dcmread(io.BytesIO(file), force=True) for file in files)
-            frames = [frame for scan in scans for frame in _colour_frames(scan)]
-            if isinstance(error, _series.IncompleteSeries) or not frames:
-                raise
-            return _of_frames(frames)
-        return _of_volume(volume)
+        return _of_volume(_series.load(self._http, files, names, allow_missing=self._allow_missing))
 
 
 def _of_volume(volume: _volume.Volume) -> Arrays:
@@ -157,15 +148,6 @@ def _frames_of_picture(file: bytes) -> Iterator[NDArray[Any]]:
         if upright.mode not in ("L", "RGB", "F") and not upright.mode.startswith("I"):
             upright = upright.convert("L" if upright.mode in ("1", "LA") else "RGB")
         yield np.asarray(upright)
-
-
-def _colour_frames(scan: pydicom.Dataset) -> list[NDArray[Any]]:
-    if scan.get("PhotometricInterpretation", "MONOCHROME2").startswith("MONOCHROME"):
-        return []
-    pixels = scan.pixel_array
-    if scan.PhotometricInterpretation == "PALETTE COLOR":
-        pixels = pydicom.pixels.apply_color_lut(pixels, scan)
-    return list(pixels.reshape(-1, *pixels.shape[-3:]))
 
 
 def _no_affine() -> NDArray[np.float64]:

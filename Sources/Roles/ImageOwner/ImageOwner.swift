@@ -252,7 +252,8 @@ public final class ImageOwner: Sendable {
         let draft = try Draft(at: self, context)
         let ids = try await TargetResolver(draft).erasedIDs(of: request.target ?? SubjectTarget())
         return ListEntriesReply(
-          subjectIDs: ids, erasedPatients: try await ErasedPatients(draft: draft).describe(ids))
+          subjectIDs: ids,
+          erasedPatients: try await ErasedPatients(draft: draft).describe(ids, of: request.target))
       }
     }
     if request.keptOut {

@@ -42,6 +42,7 @@ public final class ImageUser: Sendable {
   let listings: AdmissionGate
   /// Lets one data set be frozen at a time, because its cases are in memory meanwhile.
   let freezing = AdmissionGate(name: "data sets", places: 1, bytes: 1, queueLimit: 8)
+  let approvals = ApprovedDiagnoses()
   let index: IndexKeeper
   /// The main view's index, which knows the objections, if this is the view for researchers;
   /// otherwise nil.

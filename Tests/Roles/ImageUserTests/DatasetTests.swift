@@ -120,9 +120,22 @@ import Testing
     let first = try await freeze { $0.request = request }
     #expect(try await freeze { $0.request = request } == first)
     let before = try await read().cases
-    let second = try await freeze { $0.shares = [100, 0, 0] }
-    #expect(second.version == 2 && second.digest == first.digest)
-    #expect(try await read("knee:2").cases == before)
+    #expect(await refusalOf { try await freeze { $0.seed = 2 } }?.code == .invalidArgument)
+    #expect(try await freeze().digest == first.digest)
+    try await label(0, "abscess")
+    try await fixture.site.remove(.series(lineage(3).series))
+    // A new patient has the pictures of one whom this version does not select.
+    let copy = try await fixture.store(slices: 2...3, patient: 5, Self.knee)
+    let ids = [try await lineage(1).series.bytes, copy.fileIDs[0].bytes]
+    _ = try await reader.freeze(DatasetPlan(name: "knee"), filter: SeriesFilter(), ids: ids)
+    let parts = Dictionary(uniqueKeysWithValues: before.map { ($0.fileIDs, $0.split) })
+    let third = try await read("knee:3").cases
+    #expect(third.count == 2)
+    for one in third {
+      #expect(one.split == parts[one.fileIDs == copy.fileIDs ? objects[0].fileIDs : one.fileIDs])
+    }
+    try await freeze()
+    #expect(try await read().card.classes == ["fracture", "ganglion", "abscess"])
     await fixture.stop()
   }
 

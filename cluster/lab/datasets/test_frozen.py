@@ -2,7 +2,6 @@
 
 import io
 import json
-import sqlite3
 
 import numpy as np
 import pandas as pd
@@ -12,10 +11,11 @@ from playwright.sync_api import expect
 
 import sfmedir
 from cluster.lab.archive.test_audit import lose_all_but_the_slaves
+from cluster.lab.bench.series.storage import ask
 from cluster.lab.datasets.cases import contents, id_of, store
 from cluster.lab.dicom.objects import changed, encoded, scan, tiny_series
 from cluster.lab.dicom.sites import Sites
-from cluster.lab.erasures import NO_DELAY, erase_fully
+from cluster.lab.erasures import NO_DELAY, erase_fully, finish_erasures
 from cluster.lab.harness import wait_for
 from cluster.lab.page.hospital import press, settle
 
@@ -26,9 +26,12 @@ def removed_files(sites):
 
 def parents_of_case_rows(cluster):
     """What the master has on its disk: the series of all rows of cases, in any version."""
-    with sqlite3.connect(f"file:{cluster.folder}/state/mcs-1/state.sqlite?mode=ro", uri=True) as db:
-        rows = db.execute("SELECT parent FROM rows WHERE substr(id, 1, 4) = CAST('sets' AS BLOB)")
-        return {parent.hex() for (parent,) in rows if parent}
+    rows = "FROM rows WHERE substr(id, 1, 4) = CAST('sets' AS BLOB) AND parent != x''"
+    return set((ask(cluster, f"group_concat(lower(hex(parent))) {rows}") or "").split(","))
+
+
+def former_rows(cluster):
+    return ask(cluster, "count(*) FROM rows WHERE replaced_at > 0")
 
 
 @pytest.mark.short
@@ -64,6 +67,7 @@ def test_a_set_outlasts_each_change_and_a_restore_but_no_erasure(lab):
     assert later[list(expected)].to_dict() == expected | {ids[parts["test"]]: "train"}
     db.datasets.delete("belly:2")
 
+    cluster.command("admin", "keys", "rotate", "image")
     lose_all_but_the_slaves(cluster)
     wait_for("the set", lambda: sites.run("dataset", "show", "belly:1")[0] == 0)
     with pytest.warns(UserWarning, match="merged since"):
@@ -83,7 +87,7 @@ def test_a_set_outlasts_each_change_and_a_restore_but_no_erasure(lab):
     assert parents_of_case_rows(cluster) == set(ids) - {ids[2]}
 
     db.datasets.delete("belly:1")
-    assert db.datasets.clean(cache) == 5 and not list(cache.iterdir())
+    assert db.datasets.clean(cache) == 5 and not list(cache.glob("set-*"))
     cluster.command("rm", ids[0])
     wait_for("the expiry of the kept files", lambda: not removed_files(sites))
     cluster.sfmedir("check", *cluster.folder.glob("state/scs-*"), "--key", cluster.sheet)
@@ -95,6 +99,8 @@ def test_a_researcher_gets_a_set_only_through_the_gate(lab):
     made = store(sites, 6)
     ids = [id_of(sites, series) for series in made]
     db.label(pd.DataFrame({"id": ids, "note": "sister of Meier"}))
+    db.label(pd.DataFrame({"id": [ids[3]], "diagnosis": "like Dr Quandt"}))
+    cluster.command("admin", "review", "--diagnosis", "like Dr Quandt", "--release")
     sites.upload(tiny_series(2, BodyPartExamined="HEAD", RecognizableVisualFeatures="YES"))
     cluster.command("admin", "study", "withhold", "--patient", made[5][0].PatientID)
     cluster.command("dataset", "freeze", "names", "--find", "example")
@@ -118,11 +124,41 @@ def test_a_researcher_gets_a_set_only_through_the_gate(lab):
     assert contents(researcher.datasets["open"]) == before
     cluster.command("admin", "study", "withhold", "--patient", made[1][0].PatientID)
     cluster.command("admin", "review", before[ids[2]][0]["files"][0], "--block")
-    for id in ids[1:3]:
+    assert "like Dr Quandt" in data.classes
+    cluster.command("admin", "review", "--diagnosis", "like Dr Quandt", "--block")
+    for id in ids[1:4]:
         with pytest.raises(sfmedir.CaseDropped):
             data[list(before).index(id)]
-    with pytest.warns(UserWarning, match="2 of 5 cases have dropped out"):
-        assert set(researcher.datasets["open"].cases.id) == {ids[0], *ids[3:5]}
+    with pytest.warns(UserWarning, match="3 of 5 cases have dropped out"):
+        rest = researcher.datasets["open"]
+    assert set(rest.cases.id) == {ids[0], ids[4]} and "Quandt" not in str(rest.card.about)
+
+
+def test_erasure_and_retention_reach_the_files_that_only_a_set_keeps(lab):
+    sites = Sites(lab, mcs=NO_DELAY, scs=NO_DELAY)
+    cluster = sites.cluster
+    misfiled = tiny_series(2, PatientName="Wrong^Anna", PatientBirthDate="19500101")
+    old, other = tiny_series(2, StudyDate="20000607"), tiny_series(2)
+    sites.upload(misfiled + old + other)
+    ids = [id_of(sites, series) for series in (misfiled, old, other)]
+    before = contents(sites.python.datasets.freeze("belly", split=(100, 0)))
+    right = {"PatientID": "B7", "PatientName": "Right^Bernd", "PatientBirthDate": "19600202"}
+    sites.upload([changed(one, **right) for one in misfiled])
+    cluster.command("rm", ids[1])
+    wait_for("the end of the history", lambda: not former_rows(cluster))
+    assert contents(sites.python.datasets["belly"]) == before
+    anna = ["--patient", misfiled[0].PatientID]
+    assert [line["name"] for line in cluster.command("dataset", "list", *anna)] == ["belly"]
+    cluster.command("rm", "--erase", *anna)
+    finish_erasures(cluster)
+    assert parents_of_case_rows(cluster) == set(ids[1:])
+    assert sites.python.cases(patient="B7").files.sum() == 2
+
+    cluster.command("admin", "retention", "--set", "all", "--years", 10)
+    [due] = sites.lines("retention", "admin", "retention", "--due")
+    cluster.command("admin", "retention", "--erase", due["list"])
+    finish_erasures(cluster)
+    assert parents_of_case_rows(cluster) == {ids[2]}
 
 
 def test_the_command_line_fetches_a_set_and_refuses_what_is_wrong(lab):
@@ -130,9 +166,9 @@ def test_the_command_line_fetches_a_set_and_refuses_what_is_wrong(lab):
     made = store(sites, 4)
     report = scan(Modality="SR")
     del report.PixelData, report.Rows, report.Columns
-    sites.upload([report])
+    sites.upload([report, *(gap := tiny_series(6))[:3], *gap[4:]])
     [card] = sites.cluster.command("dataset", "freeze", "Belly", "--split", "50,50")
-    assert [one["reason"] for one in card["left_out"]] == ["no_pictures"]
+    assert [one["reason"] for one in card["left_out"]] == ["no_pictures", "incomplete"]
     sites.cluster.command("rm", made[0][0].SeriesInstanceUID)
     folder = lab.folder() / "set"
     lines = sites.cluster.command("dataset", "get", "belly:1", "-o", folder)
@@ -145,6 +181,8 @@ def test_the_command_line_fetches_a_set_and_refuses_what_is_wrong(lab):
         (66, "no data set 'belly:2'", ["show", "belly:2"]),
         (66, "no case", ["freeze", "none", "--modality", "US"]),
         (65, "has the label 'grade'", ["freeze", "belly", "--target", "grade"]),
+        (65, "needs another name", ["freeze", "belly", "--seed", 2]),
+        (65, "taken for a digest", ["freeze", "0123456789ab"]),
         (64, "add up to 100", ["freeze", "belly", "--split", "70,20"]),
         (64, "up to 64", ["freeze", "a/b"]),
         (65, "name the version", ["delete", "belly"]),

@@ -57,7 +57,7 @@ struct DatasetCommand: ClusterCommand {
   @Option(
     help: ArgumentHelp("Train, validation and test (default: 70,15,15).", valueName: "percentages"))
   var split: String?
-  @Option(help: ArgumentHelp("Another number gives another split.", valueName: "number"))
+  @Option(help: ArgumentHelp("Gives a new name another split.", valueName: "number"))
   var seed: UInt32?
   @Flag(help: "Freeze the form without names, which researchers can read.")
   var pseudonymised = false
@@ -114,7 +114,7 @@ struct DatasetCommand: ClusterCommand {
       if action == .cases { output.print(table) }
       sheet.show(set, card ?? DatasetCard(), isBrief: action == .cases)
     case .delete:
-      try confirmation.ask("delete \(printable(words[0])) for good", output)
+      try confirmation.ask("delete \(printable(words[0])) and its split for good", output)
       let set = try await during("deleting the data set") { try await site.deleteDataset(words[0]) }
       output.emit(set.json)
       output.print(
@@ -140,12 +140,33 @@ struct DatasetCommand: ClusterCommand {
     let asksOwner = [.officer, .uploader].contains(where: site.person.roles.contains)
     let merged = subjects.filter { asksOwner && Subject($0)?.level == .patient }.map(\.hex)
     for name in try filters.filter().patients + merged {
-      subjects += try await during("looking up the patient") {
-        try await site.patients.find(name).map(\.patientID)
-      }
+      subjects += try await during("looking up the patient") { try await find(name, at: site) }
     }
     let reply = try await during("listing the data sets") { try await site.datasets(of: subjects) }
     sheet.list(reply, ofSubjects: !subjects.isEmpty)
+  }
+
+  /// Returns the patients with this name, and files that named them before a correction.
+  private func find(_ name: String, at site: Site) async throws -> [[UInt8]] {
+    var targets = [SubjectTarget(name: .patient(name))]
+    var patients: [[UInt8]] = []
+    var failure: RPCError?
+    do { patients = try await site.patients.find(name).map(\.patientID) } catch let error
+      as RPCError where error.reason == .notStored
+    {
+      failure = error
+    }
+    // An officer may ask the owner only about ids.
+    if !site.person.roles.contains(.uploader) { targets = patients.map { .init(name: .id($0)) } }
+    var former: [[UInt8]] = []
+    for target in targets {
+      let reply = try? await site.subjectsToErase(for: target)
+      former += reply?.erasedPatients.flatMap(\.formerFiles) ?? []
+    }
+    if let failure, former.isEmpty { throw failure }
+    // The files of a series follow each other, and any one of them stands for it.
+    let step = former.count / (RowLimits.targets / 2) + 1
+    return patients + stride(from: 0, to: former.count, by: step).map { former[$0] }
   }
 
   private func freeze(at site: Site, _ sheet: DatasetSheet) async throws {

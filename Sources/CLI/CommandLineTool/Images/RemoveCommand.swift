@@ -10,7 +10,8 @@ struct RemoveCommand: ClusterCommand {
     abstract: "Remove patients, studies, series or files.",
     discussion: """
       Removed files are hidden at once. They can be restored for 14 days (undo_days of the \
-      masters) and are erased then; 'sfmedir ls --removed' lists them. Erasing sooner takes \
+      masters) and are erased then; 'sfmedir ls --removed' lists them. A data set that has them \
+      keeps them, and still gives them out ('sfmedir dataset list ID'). Erasing sooner takes \
       several officers and ends with a signed receipt. An officer who is no uploader must give \
       whole ids. Slaves destroy the last byte after their own undo_days. Erased files and an \
       erased patient's earlier studies cannot be stored again, until officers lift the erasure. If \

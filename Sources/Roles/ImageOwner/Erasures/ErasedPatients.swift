@@ -13,19 +13,24 @@ struct ErasedPatients {
   /// The most replaced files of one patient for which an order is sure to have room.
   private static let namedFiles = 8000
 
-  /// Returns a description of each patient among the ids who has a study; none at level 1.
-  func describe(_ ids: [[UInt8]]) async throws -> [ErasedPatient] {
+  /// Returns a description of each patient among the ids who has a study, or of whom only replaced
+  /// copies are left; none at level 1.
+  ///
+  /// - Parameter target: what the ids were resolved from.
+  func describe(_ ids: [[UInt8]], of target: SubjectTarget? = nil) async throws -> [ErasedPatient] {
     let patients = ids.filter { Subject($0)?.level == .patient }
     try await draft.load(patients, .objects)
     guard draft.keepsTypedRows else { return [] }
     var described: [ErasedPatient] = []
     for id in patients {
       let objects = draft.found.objects(named: id).filter { $0.lineage.patient.bytes == id }
-      guard !objects.isEmpty else { continue }
       let register = PatientRegister(draft)
       let aliases =
-        register[objects[0].lineage.patient]?.confirmed
-        ?? register.statements(in: objects).map(\.alias)
+        try objects.isEmpty
+        ? aliases(ofForgotten: id, target)
+        : register[objects[0].lineage.patient]?.confirmed
+          ?? register.statements(in: objects).map(\.alias)
+      guard !objects.isEmpty || !aliases.isEmpty else { continue }
       var patient = ErasedPatient(
         patientID: id, studyIDs: Set(objects.map(\.lineage.study)).sorted().map(\.bytes),
         tokens: Array(Set(aliases.flatMap(draft.naming.erasedTokens(of:)))))
@@ -33,6 +38,21 @@ struct ErasedPatients {
       described.append(patient)
     }
     return described
+  }
+
+  /// Returns the aliases in the replaced copies of a patient whose rows have expired. A data set or
+  /// a hold keeps such copies for longer than the history by which masters would find them.
+  private func aliases(ofForgotten id: [UInt8], _ target: SubjectTarget?) throws -> [PatientAlias] {
+    guard case .patient(let typed) = target?.name, let patient = PatientID(id),
+      PatientRegister(draft)[patient] == nil
+    else { return [] }
+    var aliases: [PatientAlias] = []
+    for object in draft.found.objects(named: try draft.naming.consentToken(typed: typed).bytes)
+    where draft.naming.patientID(object.common.patient, in: object.lineage.study) == patient {
+      let alias = PatientAlias(id: object.common.patient.id, of: object.common.dicom)
+      if !aliases.contains(alias) { aliases.append(alias) }
+    }
+    return aliases
   }
 
   /// Names the files themselves, because a restore can make them visible, and a rewrite gives their

@@ -107,9 +107,10 @@ extension Draft {
   private func summarised(_ findings: SeriesFindings, of series: SeriesID) -> SeriesFindings {
     var result = findings
     let collection = self[.series(series)].facts.collection
-    let kinds = found.objects(of: .series(series)).filter {
-      $0.common.staysAtSite.isEmpty && !visibleFiles(of: $0).isEmpty
-    }
+    let leaving = found.objects(of: .series(series)).filter { $0.common.staysAtSite.isEmpty }
+    let visible = leaving.filter { !visibleFiles(of: $0).isEmpty }
+    // A data set may keep a removed series, and the rules still apply to it.
+    let kinds = visible.isEmpty ? leaving : visible
     let accepted = kinds.map {
       owner.rules.accepted(for: $0.view?.common ?? .init(), in: collection)
     }

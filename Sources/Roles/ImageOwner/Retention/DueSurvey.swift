@@ -100,7 +100,8 @@ struct DueSurvey {
   }
 
   /// Returns the verdicts on the studies of these patients, or on these studies, and counts them.
-  /// A study whose files are all removed expires by itself, and is left out.
+  /// A study whose files are all removed expires by itself, and is left out unless a data set
+  /// keeps it.
   private mutating func judge(_ subjects: [Subject]) async throws -> [StudyRetention] {
     let draft = try Draft(at: owner, call.context)
     try await draft.load(subjects.map(\.bytes), .objects)
@@ -108,9 +109,12 @@ struct DueSurvey {
     let objects = subjects.flatMap(draft.found.objects(of:))
     try await register.load(
       Set(objects.map(\.lineage.patient)).flatMap { register[$0]?.doubtedPatients ?? [] })
+    let all = Dictionary(grouping: objects, by: \.lineage.study).sorted { $0.key < $1.key }
+    let removed = all.filter { $0.value.allSatisfy { $0.view?.visibleFiles == 0 } }
+    let frozen = try await frozenSeries(in: removed.map(\.key.bytes))
     var studies: [StudyRetention] = []
-    for own in Dictionary(grouping: objects, by: \.lineage.study).sorted(by: { $0.key < $1.key })
-      .map(\.value) where own.contains(where: { $0.view?.visibleFiles != 0 })
+    for (_, own) in all
+    where own.contains(where: { $0.view?.visibleFiles != 0 || frozen.contains($0.lineage.series) })
     {
       studies.append(judge(own, register))
     }
@@ -125,6 +129,17 @@ struct DueSurvey {
       byState[studies[at].state, default: 0] += 1
     }
     return studies
+  }
+
+  /// Returns those series of the studies that are in a data set.
+  private func frozenSeries(in studies: [[UInt8]]) async throws -> Set<SeriesID> {
+    var series: Set<SeriesID> = []
+    for part in studies.parts(of: RowLimits.targets) {
+      let request = ReadRowsRequest(selection: .datasets(DatasetRowSelection(subjects: part)))
+      let rows = try await owner.rows.read(request, call.context).rows
+      series.formUnion(rows.compactMap { SeriesID($0.facts?.parent ?? []) })
+    }
+    return series
   }
 
   /// Returns the verdict on the study that has these objects, without regard to holds.

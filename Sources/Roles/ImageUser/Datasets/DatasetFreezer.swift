@@ -16,19 +16,31 @@ struct DatasetFreezer {
   /// The number of cases that are sealed at once.
   private static let casesAtOnce = 2000
 
+  /// What the earlier versions have decided.
+  private struct Past: Sendable {
+    /// The parts of each present patient in the last version that has them.
+    var parts: [PatientID: Set<DatasetSplit>] = [:]
+    /// The numbers of the target's values, and the first free one.
+    var classes: [String: UInt32] = [:]
+    var nextClass: UInt32 = 0
+  }
+
   /// Splits and writes the cases, and returns the finished set with its card.
-  func freeze(_ selection: DatasetSelection, as planned: Dataset) async throws -> DatasetsReply {
+  func freeze(_ selected: DatasetSelection, as planned: Dataset) async throws -> DatasetsReply {
     var set = planned
-    let former = try await formerParts()
-    let split = await blocking { Self.split(selection, former: former, for: planned) }
-    let (cases, classes) = try await compute { Self.cases(of: selection, split, for: planned) }
+    let (selection, past) = try await addingPast(to: selected, target: set.target)
+    let split = await blocking { Self.split(selection, former: past.parts, for: planned) }
+    let (cases, classes) = try await compute {
+      Self.cases(of: selection, split, after: past, for: planned)
+    }
     var gaps = selection.gaps
-    set.classes = UInt32(classes)
+    set.classes = classes
     set.hasSeveralClasses = cases.contains { $0.targets.count > 1 }
     var tally = DatasetTally(set)
     try await store.begin(set.id)
     for start in stride(from: 0, to: cases.count, by: Self.casesAtOnce) {
       let part = Array(cases[start...].prefix(Self.casesAtOnce))
+      view.access.context.audit(files: part.map(\.seriesID))
       let refused = try await store.write(part, in: set.id)
       if !refused.isEmpty { gaps[.changed, default: 0] += refused.count }
       for one in part where !refused.contains(one.number) { tally.add(one, of: nil) }
@@ -47,20 +59,32 @@ struct DatasetFreezer {
     return DatasetsReply(sets: [set], card: card)
   }
 
-  /// Returns the parts of each present patient in the last version that has them.
-  private func formerParts() async throws -> [PatientID: Set<DatasetSplit>] {
-    var all: [PatientID: Set<DatasetSplit>] = [:]
-    for version in earlier {
-      var own: [PatientID: Set<DatasetSplit>] = [:]
+  /// Reads the earlier versions, the latest first, and adds the cases that only they have.
+  private func addingPast(to selected: DatasetSelection, target: String) async throws -> (
+    DatasetSelection, Past
+  ) {
+    var selection = selected
+    var past = Past()
+    let chosen = Set(selected.candidates.map(\.value.seriesID))
+    var seen: Set<[UInt8]> = []
+    for version in earlier.reversed() {
+      var parts: [PatientID: Set<DatasetSplit>] = [:]
+      if version.target == target { past.nextClass = max(past.nextClass, version.classes) }
       try await store.forEachPage(of: version) { page in
-        let states = try await DatasetPresence(view: view).states(of: page, isPseudonymised: false)
-        for (one, state) in zip(page, states) {
-          if let patient = state.patient { own[patient, default: []].insert(one.split) }
+        for one in page where version.target == target {
+          past.classes.merge(zip(one.targets, one.classes)) { later, _ in later }
+        }
+        let new = page.filter { seen.insert($0.seriesID).inserted }
+        let states = try await DatasetPresence(view: view).states(of: new, isPseudonymised: false)
+        for (one, state) in zip(new, states) {
+          guard let patient = state.patient else { continue }
+          parts[patient, default: []].insert(one.split)
+          if !chosen.contains(one.seriesID) { try await selection.add(earlier: one, of: patient) }
         }
       }
-      all.merge(own) { $1 }
+      past.parts.merge(parts) { later, _ in later }
     }
-    return all
+    return (selection, past)
   }
 
   private static func split(
@@ -72,27 +96,28 @@ struct DatasetFreezer {
     for (candidate, number) in zip(selection.candidates, numbers) {
       let bits = UInt64(bigEndian: candidate.patient.bytes, at: 8) ?? 0
       people[number].lot = SplitMix64.mixed(bits ^ UInt64(set.seed))
-      people[number].former = former[candidate.patient] ?? []
       for value in candidate.value.targets.isEmpty ? [""] : candidate.value.targets {
         people[number].cases[value, default: 0] += 1
       }
       links += candidate.doubted.compactMap { selection.people[$0] }.map { .init(number, $0) }
     }
+    for (patient, number) in selection.people { people[number].former = former[patient] ?? [] }
     for pair in selection.copies.pairs(withDoubts: true) {
       let strength: PersonSplit.Link.Strength =
         pair.ratio < NearCopies.certainRatio
         ? .certain : pair.ratio < NearCopies.probableRatio ? .probable : .doubtful
-      links.append(.init(numbers[pair.first], numbers[pair.second], strength))
+      links.append(.init(selection.owners[pair.first], selection.owners[pair.second], strength))
     }
     return PersonSplit(people, links: links, shares: set.shares)
   }
 
-  /// Returns the finished cases, and the number of the target's values.
-  private static func cases(of selection: DatasetSelection, _ split: PersonSplit, for set: Dataset)
-    -> ([DatasetCase], Int)
-  {
-    let values = Set(selection.candidates.flatMap(\.value.targets)).sorted()
-    let classes = Dictionary(uniqueKeysWithValues: zip(values, UInt32(0)...))
+  /// Returns the finished cases, and the number of classes. A class keeps its earlier number, so
+  /// that a model of one version can be tested on the next.
+  private static func cases(
+    of selection: DatasetSelection, _ split: PersonSplit, after past: Past, for set: Dataset
+  ) -> ([DatasetCase], UInt32) {
+    let new = Set(selection.candidates.flatMap(\.value.targets)).subtracting(past.classes.keys)
+    let classes = past.classes.merging(zip(new.sorted(), past.nextClass...)) { $1 }
     var numbers: [String: [String: Int]] = [:]
     // Names of devices and institutions do not leave the site.
     func shown(_ name: String, as word: String) -> String {
@@ -112,6 +137,6 @@ struct DatasetFreezer {
       one.site = shown(one.site, as: "site")
       return one
     }
-    return (cases, values.count)
+    return (cases, past.nextClass + UInt32(new.count))
   }
 }

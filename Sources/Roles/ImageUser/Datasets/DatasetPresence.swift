@@ -36,6 +36,13 @@ struct DatasetPresence: Sendable {
     let asked = unknown.loading { [access] in try await Self.state(of: cases[$0], access) }
     for try await (at, state) in asked { states[at] = state }
     try access.requireOnline()
+    if isPseudonymised {
+      let store = DatasetStore(at: user, access.context)
+      for (at, isAdmitted) in try await user.approvals.admits(cases, by: store).enumerated()
+      where !isAdmitted {
+        states[at]?.isAdmitted = false
+      }
+    }
     return states.map { $0 ?? State() }
   }
 

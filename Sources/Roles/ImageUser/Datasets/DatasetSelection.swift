@@ -27,8 +27,10 @@ struct DatasetSelection: Sendable {
   private(set) var gaps: [DatasetGap: Int] = [:]
   /// The series whose pixels wait for their check.
   private(set) var waiting: [[UInt8]] = []
-  /// The pictures of the candidates. An item is the place of its candidate.
+  /// The pictures of the candidates, and of earlier cases. An item is a place in `owners`.
   private(set) var copies = NearCopies()
+  /// The number of the patient of each series in `copies`.
+  private(set) var owners: [Int] = []
   private(set) var unembedded = 0
   /// The number of each patient, counted from 0.
   private(set) var people: [PatientID: Int] = [:]
@@ -36,6 +38,8 @@ struct DatasetSelection: Sendable {
   private let set: Dataset
   /// The site's main catalogue.
   private let view: CatalogueView
+  /// The most pictures of one series that are compared.
+  private var share = 1
 
   /// The most pictures that are compared in all, and of one series.
   private static let pictureBudget = 2_000_000
@@ -51,8 +55,8 @@ struct DatasetSelection: Sendable {
     self.set = set
     view = main
     let rows = try await select(filter, ids: ids, in: caller)
-    let share = max(1, min(Self.picturesOfSeries, Self.pictureBudget / max(1, rows.count)))
-    let outcomes = rows.loading { [self] in try await examine($0, pictures: share) }
+    share = max(1, min(Self.picturesOfSeries, Self.pictureBudget / max(1, rows.count)))
+    let outcomes = rows.loading { [self] in try await examine($0) }
     for try await (row, outcome) in outcomes {
       switch outcome {
       case .leftOut(let gap): gaps[gap, default: 0] += 1
@@ -63,15 +67,33 @@ struct DatasetSelection: Sendable {
   }
 
   private mutating func add(_ candidate: Candidate, _ pictures: [DescriptorSet.Entry]) {
-    let person = people[candidate.patient] ?? people.count
-    people[candidate.patient] = person
+    add(pictures, of: candidate.patient)
+    if pictures.allSatisfy({ $0.embedding == nil }) { unembedded += 1 }
+    candidates.append(candidate)
+  }
+
+  private mutating func add(_ pictures: [DescriptorSet.Entry], of patient: PatientID) {
+    let person = people[patient] ?? people.count
+    people[patient] = person
     for picture in pictures {
       copies.add(
         picture.descriptor, embedding: picture.embedding, encoder: picture.place.encoder,
-        item: candidates.count, person: person)
+        item: owners.count, person: person)
     }
-    if pictures.allSatisfy({ $0.embedding == nil }) { unembedded += 1 }
-    candidates.append(candidate)
+    owners.append(person)
+  }
+
+  /// Adds the patient of a case that only an earlier version has, with its pictures if the
+  /// catalogue has them. A model may have learned from it, so its copies belong in its part.
+  mutating func add(earlier one: DatasetCase, of patient: PatientID) async throws {
+    var found: [DescriptorSet.Entry] = []
+    let series = [Subject(one.seriesID)].compactMap { $0 }
+    let condition = try await view.index.narrowed(
+      Condition(SeriesFilter(consented: true)), to: series)
+    for row in try await view.index.series(meeting: condition, limit: 1) {
+      found = try await pictures(ofSeries: row.number)
+    }
+    add(found, of: patient)
   }
 
   // MARK: Series
@@ -141,7 +163,7 @@ struct DatasetSelection: Sendable {
 
   // MARK: Files
 
-  private func examine(_ row: Row, pictures share: Int) async throws -> Outcome {
+  private func examine(_ row: Row) async throws -> Outcome {
     try Task.checkCancellation()
     guard let known = try await view.index.files([row.central])[0],
       let slice = try await view.index.slices(of: [known])[0],
@@ -175,15 +197,23 @@ struct DatasetSelection: Sendable {
     }
     files.removeAll { $0.metadata?.width == 0 }
     if files.isEmpty { return .leftOut(.noPictures) }
+    let places = files.map { $0.metadata?.filePlace ?? SlicePlace() }
+    guard SeriesGeometry(places).missingSlices.isEmpty else { return .leftOut(.incomplete) }
     var value = describe(files, central: central)
     value.painting = DatasetPresence.painting(by: files.compactMap { permits[$0.fileID] })
     guard files.count <= DatasetRows.maximumFiles,
       value.encodedByteCount - value.files.count <= Self.maximumCaseBytes
     else { return .leftOut(.tooLarge) }
+    if set.pseudonymised {
+      let store = DatasetStore(at: view.access.user, view.access.context)
+      guard try await view.access.user.approvals.admits([value], by: store)[0] else {
+        return .leftOut(.gate)
+      }
+    }
     let doubted = (central.patient?.doubts ?? []).compactMap { PatientID($0.otherPatient) }
     return .taken(
       Candidate(value: value, patient: patient, doubted: doubted),
-      pictures: try await pictures(ofSeries: slice.seriesNumber, atMost: share))
+      pictures: try await pictures(ofSeries: slice.seriesNumber))
   }
 
   /// - Parameters:
@@ -228,7 +258,7 @@ struct DatasetSelection: Sendable {
 
   /// Returns key slices first. The order depends only on the pictures, so two copies of a series
   /// give the same ones.
-  private func pictures(ofSeries number: UInt32, atMost count: Int) async throws
+  private func pictures(ofSeries number: UInt32) async throws
     -> [DescriptorSet.Entry]
   {
     var all: [(key: UInt64, picture: DescriptorSet.Entry)] = []
@@ -238,6 +268,6 @@ struct DatasetSelection: Sendable {
         all.append((hash + (picture.embedding == nil ? 1 << 32 : 0), picture))
       }
     }
-    return all.sorted { $0.key < $1.key }.prefix(count).map(\.picture)
+    return all.sorted { $0.key < $1.key }.prefix(share).map(\.picture)
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Cases
+import ImagePipeline
 import Messages
 import RPC
 import SiteRules
@@ -157,17 +158,9 @@ struct DatasetService {
   }
 
   private func send(_ cases: [DatasetCase]) async throws {
-    var rest = cases[...]
-    while !rest.isEmpty {
-      var room = Self.replyBytes
-      let fitting = rest.prefix {
-        room -= $0.encodedByteCount
-        return room >= 0
-      }
-      let part = Array(rest.prefix(max(1, fitting.count)))
+    for part in cases.parts(ofBytes: Self.replyBytes, sizeBytes: \.encodedByteCount) {
       context.audit(files: part.map(\.seriesID))
       try await call.send(DatasetsReply(cases: part))
-      rest = rest.dropFirst(part.count)
     }
   }
 
@@ -234,12 +227,25 @@ struct DatasetService {
     guard all.count(where: { $0.deletedAtMilliseconds == 0 }) < Self.maximumSets else {
       throw RPCError(.failedPrecondition, "a site can have \(Self.maximumSets) data sets")
     }
+    let own = all.filter {
+      Identity.person(named: $0.author) == Identity.person(named: person.node)
+    }
+    guard own.count(where: { $0.deletedAtMilliseconds == 0 }) < Self.maximumSets / 4,
+      own.count < 2 * Self.maximumSets
+    else {
+      throw RPCError(
+        .failedPrecondition,
+        "a person can have \(Self.maximumSets / 4) data sets, and freeze \(2 * Self.maximumSets)")
+    }
+    guard name.count < IDPrefix.shownDigits || !name.allSatisfy(\.isHexDigit) else {
+      throw RPCError(.invalidArgument, "the name '\(name)' would be taken for a digest")
+    }
     let versions = all.filter { $0.name == name }
     // The parts of a new version would tell who is in a set that the caller may not see.
     guard versions.allSatisfy({ sees($0) || $0.deletedAtMilliseconds > 0 }) else {
       throw RPCError(.alreadyExists, "a reader has taken the name '\(name)'; choose another one")
     }
-    let last = versions.last(where: sees)
+    let last = versions.last { $0.deletedAtMilliseconds == 0 } ?? versions.last(where: sees)
     var set = Dataset(
       id: Runtime.entropy.bytes(DatasetRows.idBytes), name: name,
       version: (versions.last?.version ?? 0) + 1, author: person.node)
@@ -250,6 +256,15 @@ struct DatasetService {
     set.seed = plan.seed == 0 ? last?.seed ?? 0 : plan.seed
     set.pseudonymised = plan.pseudonymised || person.isResearcher
     try Dataset.check(shares: set.shares)
+    if let kept = versions.last(where: { $0.deletedAtMilliseconds == 0 }),
+      kept.seed != set.seed || kept.shares != set.shares
+    {
+      throw RPCError(
+        .invalidArgument,
+        "each patient keeps their part of \(kept.reference); another split or seed needs"
+          + " another name"
+      )
+    }
     return set
   }
 

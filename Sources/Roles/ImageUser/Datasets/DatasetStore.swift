@@ -26,22 +26,27 @@ struct DatasetStore: Sendable {
     }
   }
 
-  private func row(_ name: RowName) async throws -> PlainRow {
+  func row(_ name: RowName) async throws -> PlainRow {
     let found = try await read(ReadRowsRequest(selection: .kind(.typed), id: name.id))
     return found.first { $0.name == name } ?? PlainRow(name)
   }
 
-  /// Returns all versions of all sets by name and version, also deleted ones and unfinished work.
-  func all() async throws -> [Dataset] {
-    var sets: [Dataset] = []
-    var request = ReadRowsRequest(selection: .type(DatasetRows.setType))
+  /// Returns the values of all rows of a type.
+  func values<Value: TypedValue>(_: Value.Type) async throws -> [Value] {
+    var values: [Value] = []
+    var request = ReadRowsRequest(selection: .type(Value.rowType.number))
     while case let page = try await read(request), let last = page.last,
       request.id.lexicographicallyPrecedes(last.name.id)
     {
-      sets += page.compactMap { $0.value() }
+      values += page.compactMap { $0.value() }
       request.id = last.name.id
     }
-    return sets.sorted { ($0.name, $0.version) < ($1.name, $1.version) }
+    return values
+  }
+
+  /// Returns all versions of all sets by name and version, also deleted ones and unfinished work.
+  func all() async throws -> [Dataset] {
+    try await values(Dataset.self).sorted { ($0.name, $0.version) < ($1.name, $1.version) }
   }
 
   func set(named name: String, version: UInt32) async throws -> Dataset? {
@@ -119,16 +124,10 @@ struct DatasetStore: Sendable {
       return row
     }
     var refused: Set<UInt32> = []
-    var rest = all[...]
-    while !rest.isEmpty {
-      var room = RowLimits.commitBytes
-      let fitting = rest.prefix {
-        room -= RowCipher.maximumBytes(of: $0)
-        return room >= 0
-      }
-      let part = rest.prefix(max(1, fitting.count))
-      refused.formUnion(try await commit(part).map { cases[$0].number })
-      rest = rest.dropFirst(part.count)
+    var start = 0
+    for part in all.parts(ofBytes: RowLimits.commitBytes, sizeBytes: RowCipher.maximumBytes) {
+      refused.formUnion(try await commit(part[...]).map { cases[start + $0].number })
+      start += part.count
     }
     return refused
   }

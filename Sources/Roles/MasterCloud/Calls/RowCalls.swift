@@ -94,7 +94,8 @@ struct RowCalls: Sendable {
     }
     var seen: Set<RowName> = []
     let names = selected.filter {
-      (permits($0.kind, context) || request.namesTypedRow || DatasetRows.isName($0))
+      (permits($0.kind, context) || request.namesTypedRow || request.listsDecisions
+        || DatasetRows.isName($0))
         && seen.insert($0).inserted
     }
     switch request.selection {
@@ -281,4 +282,8 @@ struct RowCalls: Sendable {
 extension ReadRowsRequest {
   /// Whether the request names one typed row. A user's daemon reads long reports in this way.
   fileprivate var namesTypedRow: Bool { selection == .kind(.typed) && !id.isEmpty }
+
+  /// Whether the request lists the decisions of the review, which are the rows of type 10. A user's
+  /// daemon needs them for the diagnoses in its data sets.
+  fileprivate var listsDecisions: Bool { selection == .type(10) && !withVersions }
 }

@@ -140,6 +140,7 @@ struct ErasureScope: StateTable {
     try !copies(ofFile: id).isEmpty
       || [RowKind.object, .series, .study].contains { try rows.hasChild($0, of: id) }
       || described[id]?.studyIDs.contains { try rows.hasChild(.series, of: $0) } == true
+      || described[id]?.formerFiles.contains { try !copies(ofFile: $0).isEmpty } == true
   }
 
   /// Whether a patient has other studies than the officers have seen. A merge, a split, a move or

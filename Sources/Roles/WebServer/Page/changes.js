@@ -124,7 +124,8 @@ export function askToRemove(what, resolve, onDone) {
     request("POST", `removals?command=${command}`, { json: { cases } });
   const text =
     "Whole series leave the library and all searches. You can undo this. Reports and other " +
-    "series without pictures stay, unless you select them in the view of their patient.";
+    "series without pictures stay, unless you select them in the view of their patient. " +
+    "A frozen data set keeps its cases.";
   ask(`Remove ${what}?`, h("p", text), "Remove", async (signal, report) => {
     await changeAll(await resolve(signal, report), "Removed", send, signal, report);
     onDone();

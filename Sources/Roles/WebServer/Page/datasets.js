@@ -12,7 +12,8 @@ import { sheet } from "./lists.js";
  * @typedef {{property: string, value: string, auroc: number, predicts: boolean}} Shortcut
  * @typedef {Dataset & {cases: Parts, persons: Parts, files: number, slices: number,
  *   counts: Count[], shortcuts: Shortcut[], warnings: string[], joined_persons: number,
- *   unembedded_cases: number, left_out: {cases: number, text: string}[]}} Card
+ *   unembedded_cases: number, dropped: number, present_digest: string,
+ *   left_out: {cases: number, text: string}[]}} Card
  */
 
 /** @type {(keyof Parts)[]} */
@@ -188,7 +189,8 @@ function omissions(card) {
 /** @param {Card} card */
 async function cite(card) {
   const text = `${reference(card)}, frozen on ${day(card.frozen_at)}, SHA-256 ${card.digest}`;
-  await navigator.clipboard.writeText(text);
+  const rest = `; without ${counted(card.dropped, "case")}, SHA-256 ${card.present_digest}`;
+  await navigator.clipboard.writeText(text + (card.dropped ? rest : ""));
   notify("The citation is copied.");
 }
 
@@ -196,7 +198,7 @@ async function cite(card) {
 function askToDelete(set) {
   const text =
     "Nobody can load it again, and the removed files that only this set has kept will expire. " +
-    "This cannot be undone.";
+    "A later version forgets its split. This cannot be undone.";
   ask(`Delete ${reference(set)}?`, h("p", text), "Delete", async () => {
     await request("DELETE", `datasets/${reference(set)}`);
     location.hash = "#datasets";

@@ -97,7 +97,8 @@ extension Dataset {
     if card.droppedCases > 0 {
       all.append(
         "\(card.droppedCases) of \(cases) cases have dropped out since the set was frozen, because"
-          + " they are erased, withheld or held back")
+          + " they are erased, withheld or held back; the rest has the digest"
+          + " \(card.presentDigest.shortID)")
     }
     for (part, count) in zip(DatasetSplit.all, card.cases)
     where count == 0 && shares.dropFirst(part.place).first ?? 0 > 0 {

@@ -16,6 +16,7 @@ package enum DatasetGap: String, CaseIterable, Sendable {
   case otherSite = "other_site"
   case noPictures = "no_pictures"
   case damaged
+  case incomplete
   case gate
   case tooLarge = "too_large"
   case changed
@@ -28,6 +29,7 @@ package enum DatasetGap: String, CaseIterable, Sendable {
     case .otherSite: "another site has them, and may withdraw them"
     case .noPictures: "they have no pictures"
     case .damaged: "a file or its record is damaged"
+    case .incomplete: "slices are missing; the review of the data names them"
     case .gate: "a file may not leave the site, or has no pseudonymised form"
     case .tooLarge: "they have too many files or labels for one row"
     case .changed: "a file was removed or replaced during the freezing"

@@ -68,7 +68,8 @@ package struct DatasetTally: Sendable {
     card.shortcuts = ["device", "site"].flatMap { shortcuts(by: $0, to: labels) }
     card.droppedCases = set.cases - min(set.cases, cases.reduce(0, +))
     card.crossingPersons = UInt32(partsOfPatients.values.count { $0.count > 1 })
-    card.presentDigest = sha256(lineDigests)
+    let form = set.pseudonymised ? "pseudonymised" : "original"
+    card.presentDigest = sha256(Array("SFMedIR/set/1 \(form) ".utf8) + lineDigests)
     return card
   }
 

@@ -77,8 +77,10 @@ package struct PersonSplit: Sendable {
       sizes[part] += Double(group.size)
       let split = DatasetSplit.all[part]
       for member in group.members { parts[member] = split }
-      moved += group.members.count { !people[$0].former.isSubset(of: [split]) }
-      if group.members.count > 1 { joined += group.members.count }
+      // People without cases are only in earlier versions.
+      let present = group.members.filter { !people[$0].cases.isEmpty }
+      moved += present.count { !people[$0].former.isSubset(of: [split]) }
+      if group.members.count > 1 { joined += present.count }
     }
   }
 
