@@ -13,7 +13,7 @@ import sfmedir
 from cluster.lab.archive.test_audit import lose_all_but_the_slaves
 from cluster.lab.bench.series.storage import ask
 from cluster.lab.datasets.cases import contents, id_of, store
-from cluster.lab.dicom.objects import changed, encoded, scan, tiny_series
+from cluster.lab.dicom.objects import changed, document, encoded, scan, tiny_series
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.erasures import NO_DELAY, erase_fully, finish_erasures
 from cluster.lab.harness import wait_for
@@ -164,11 +164,13 @@ def test_erasure_and_retention_reach_the_files_that_only_a_set_keeps(lab):
 def test_the_command_line_fetches_a_set_and_refuses_what_is_wrong(lab):
     sites = Sites(lab)
     made = store(sites, 4)
-    report = scan(Modality="SR")
-    del report.PixelData, report.Rows, report.Columns
-    sites.upload([report, *(gap := tiny_series(6))[:3], *gap[4:]])
+    gap, broken = tiny_series(6), tiny_series(3)
+    broken[2].compress(pydicom.uid.RLELossless)
+    broken[2].PixelData = pydicom.encaps.encapsulate([b"\xff" * 200])
+    report = document(pydicom.uid.BasicTextSRStorage, Modality="SR")
+    sites.run("upload", *sites.write([report, *gap[:3], *gap[4:], *broken]))
     [card] = sites.cluster.command("dataset", "freeze", "Belly", "--split", "50,50")
-    assert [one["reason"] for one in card["left_out"]] == ["no_pictures", "incomplete"]
+    assert [one["reason"] for one in card["left_out"]] == ["no_pictures", "damaged", "incomplete"]
     sites.cluster.command("rm", made[0][0].SeriesInstanceUID)
     folder = lab.folder() / "set"
     lines = sites.cluster.command("dataset", "get", "belly:1", "-o", folder)

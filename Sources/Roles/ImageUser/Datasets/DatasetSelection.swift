@@ -192,7 +192,7 @@ struct DatasetSelection: Sendable {
     if let lost = files.first(where: \.isUnreadable) {
       throw RPCError(.notEnoughShadows, "file \(lost.fileID.shortID) cannot be read now")
     }
-    guard files.allSatisfy({ $0.problem.isEmpty && $0.metadata?.damage.isEmpty == true }) else {
+    guard files.allSatisfy({ $0.problem.isEmpty && $0.metadata?.defect.isEmpty == true }) else {
       return .leftOut(.damaged)
     }
     files.removeAll { $0.metadata?.width == 0 }
