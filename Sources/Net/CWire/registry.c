@@ -14,12 +14,14 @@
 #include "scs.pb-c.h"
 #include "operations.pb-c.h"
 #include "retention.pb-c.h"
+#include "datasets.pb-c.h"
 #include "mcs.pb-c.h"
 #include "patients.pb-c.h"
 #include "review.pb-c.h"
 #include "gate.pb-c.h"
 #include "versions.pb-c.h"
 #include "findings.pb-c.h"
+#include "priors.pb-c.h"
 #include "mo.pb-c.h"
 #include "mu.pb-c.h"
 #include "pacs.pb-c.h"
@@ -196,6 +198,18 @@ static const sfm_registered_message messages[] = {
   {"retention", &sfmedir__v1__retention_count__descriptor},
   {"retention", &sfmedir__v1__month_growth__descriptor},
   {"retention", &sfmedir__v1__growth_reply__descriptor},
+  {"datasets", &sfmedir__v1__dataset_omission__descriptor},
+  {"datasets", &sfmedir__v1__dataset__descriptor},
+  {"datasets", &sfmedir__v1__dataset_file_labels__descriptor},
+  {"datasets", &sfmedir__v1__dataset_case__descriptor},
+  {"datasets", &sfmedir__v1__dataset_count__descriptor},
+  {"datasets", &sfmedir__v1__dataset_shortcut__descriptor},
+  {"datasets", &sfmedir__v1__dataset_card__descriptor},
+  {"datasets", &sfmedir__v1__dataset_plan__descriptor},
+  {"datasets", &sfmedir__v1__dataset_reading__descriptor},
+  {"datasets", &sfmedir__v1__dataset_listing__descriptor},
+  {"datasets", &sfmedir__v1__datasets_reply__descriptor},
+  {"datasets", &sfmedir__v1__dataset_row_selection__descriptor},
   {"mcs", &sfmedir__v1__put_object_header__descriptor},
   {"mcs", &sfmedir__v1__grouped_object__descriptor},
   {"mcs", &sfmedir__v1__grouped_reply__descriptor},
@@ -268,6 +282,9 @@ static const sfm_registered_message messages[] = {
   {"findings", &sfmedir__v1__finding_groups__descriptor},
   {"findings", &sfmedir__v1__findings_request__descriptor},
   {"findings", &sfmedir__v1__findings_reply__descriptor},
+  {"priors", &sfmedir__v1__prior__descriptor},
+  {"priors", &sfmedir__v1__prior_choice__descriptor},
+  {"priors", &sfmedir__v1__level_match__descriptor},
   {"mo", &sfmedir__v1__dicom_attributes__descriptor},
   {"mo", &sfmedir__v1__attribute_values__descriptor},
   {"mo", &sfmedir__v1__derived_attributes__descriptor},
@@ -340,6 +357,11 @@ static const sfm_registered_message messages[] = {
   {"mu", &sfmedir__v1__apart_series__descriptor},
   {"mu", &sfmedir__v1__apart_counts__descriptor},
   {"mu", &sfmedir__v1__list_series_request__descriptor},
+  {"mu", &sfmedir__v1__quality_request__descriptor},
+  {"mu", &sfmedir__v1__quality_case__descriptor},
+  {"mu", &sfmedir__v1__quality_issue__descriptor},
+  {"mu", &sfmedir__v1__quality_row__descriptor},
+  {"mu", &sfmedir__v1__quality_summary__descriptor},
   {"mu", &sfmedir__v1__listed_item__descriptor},
   {"mu", &sfmedir__v1__list_series_reply__descriptor},
   {"mu", &sfmedir__v1__preview__descriptor},
@@ -359,10 +381,12 @@ static const sfm_registered_message messages[] = {
   {"mu", &sfmedir__v1__kept_query__descriptor},
   {"mu", &sfmedir__v1__get_frame_request__descriptor},
   {"mu", &sfmedir__v1__frame_reply__descriptor},
+  {"mu", &sfmedir__v1__kept_view__descriptor},
   {"mu", &sfmedir__v1__case_list_entry__descriptor},
   {"mu", &sfmedir__v1__case_list__descriptor},
   {"mu", &sfmedir__v1__get_lists_request__descriptor},
   {"mu", &sfmedir__v1__change_list_request__descriptor},
+  {"mu", &sfmedir__v1__datasets_request__descriptor},
   {"mu", &sfmedir__v1__site_setting__descriptor},
   {"mu", &sfmedir__v1__site_settings__descriptor},
   {"mu", &sfmedir__v1__site_health_reply__descriptor},
@@ -383,9 +407,11 @@ static const sfm_registered_message messages[] = {
   {"web", &sfmedir__v1__identity_provider__descriptor},
   {"web", &sfmedir__v1__service_account__descriptor},
   {"web", &sfmedir__v1__admit_request__descriptor},
+  {"web", &sfmedir__v1__study_link__descriptor},
   {"web", &sfmedir__v1__web_login__descriptor},
   {"web", &sfmedir__v1__web_state__descriptor},
   {"web", &sfmedir__v1__person_logins__descriptor},
+  {"web", &sfmedir__v1__open_study_link__descriptor},
   {"web", &sfmedir__v1__web_status_reply__descriptor},
   {"web", &sfmedir__v1__end_logins_request__descriptor},
   {"web", &sfmedir__v1__end_logins_reply__descriptor},
@@ -475,6 +501,7 @@ static const struct { const char *message, *name; size_t case_offset; } oneofs[]
   {"Sfmedir__V1__QueryImagesHeader", "stored", offsetof(Sfmedir__V1__QueryImagesHeader, stored_case)},
   {"Sfmedir__V1__QueryReply", "content", offsetof(Sfmedir__V1__QueryReply, content_case)},
   {"Sfmedir__V1__GetFrameRequest", "picture", offsetof(Sfmedir__V1__GetFrameRequest, picture_case)},
+  {"Sfmedir__V1__DatasetsRequest", "action", offsetof(Sfmedir__V1__DatasetsRequest, action_case)},
   {"Sfmedir__V1__AdmitRequest", "subject", offsetof(Sfmedir__V1__AdmitRequest, subject_case)},
   {"Sfmedir__V1__EndLoginsRequest", "target", offsetof(Sfmedir__V1__EndLoginsRequest, target_case)},
   {"Sfmedir__V1__LogCommand", "command", offsetof(Sfmedir__V1__LogCommand, command_case)},
@@ -583,6 +610,7 @@ static const sfm_registered_method methods[] = {
   {"mu", &sfmedir__v1__image_user__descriptor, "GetLists", 0, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "ChangeList", 0, 0, 2},
   {"mu", &sfmedir__v1__image_user__descriptor, "Findings", 0, 0, 2},
+  {"mu", &sfmedir__v1__image_user__descriptor, "Datasets", 1, 1, 2},
   {"mu", &sfmedir__v1__image_user__descriptor, "Similar", 1, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "QueryImages", 1, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "GetFile", 0, 1, 1},

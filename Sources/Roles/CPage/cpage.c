@@ -26,6 +26,12 @@ static const struct {
     {"findings.js", (const unsigned char[]){
 #embed "../WebServer/Page/findings.js" suffix(, 0)
     }},
+    {"quality.js", (const unsigned char[]){
+#embed "../WebServer/Page/quality.js" suffix(, 0)
+    }},
+    {"datasets.js", (const unsigned char[]){
+#embed "../WebServer/Page/datasets.js" suffix(, 0)
+    }},
     {"api.js", (const unsigned char[]){
 #embed "../WebServer/Page/api.js" suffix(, 0)
     }},
@@ -101,6 +107,24 @@ static const struct {
     {"forecast.js", (const unsigned char[]){
 #embed "../WebServer/Page/forecast.js" suffix(, 0)
     }},
+    {"finder.js", (const unsigned char[]){
+#embed "../WebServer/Page/finder.js" suffix(, 0)
+    }},
+    {"levels.js", (const unsigned char[]){
+#embed "../WebServer/Page/levels.js" suffix(, 0)
+    }},
+    {"marks.js", (const unsigned char[]){
+#embed "../WebServer/Page/marks.js" suffix(, 0)
+    }},
+    {"panes.js", (const unsigned char[]){
+#embed "../WebServer/Page/panes.js" suffix(, 0)
+    }},
+    {"priors.js", (const unsigned char[]){
+#embed "../WebServer/Page/priors.js" suffix(, 0)
+    }},
+    {"visits.js", (const unsigned char[]){
+#embed "../WebServer/Page/visits.js" suffix(, 0)
+    }},
     {"linking.js", (const unsigned char[]){
 #embed "../WebServer/Page/linking.js" suffix(, 0)
     }},
@@ -118,6 +142,12 @@ static const struct {
     }},
     {"review-boxes.js", (const unsigned char[]){
 #embed "../WebServer/Page/review-boxes.js" suffix(, 0)
+    }},
+    {"handover.js", (const unsigned char[]){
+#embed "../WebServer/Page/handover.js" suffix(, 0)
+    }},
+    {"teaching.js", (const unsigned char[]){
+#embed "../WebServer/Page/teaching.js" suffix(, 0)
     }},
     {"review-parts.js", (const unsigned char[]){
 #embed "../WebServer/Page/review-parts.js" suffix(, 0)

@@ -35,17 +35,19 @@ extension Site {
       var items: [ListedItem] = []
       var omissions: [Omission] = []
       var apart: [ApartSeries] = []
+      var quality: [QualityRow] = []
       // The last reply has what concerns the whole list.
       var last = ListSeriesReply()
       while let reply = try await call.receiveMessage() {
         items += reply.items
         omissions += reply.omissions
         apart += reply.apart
+        quality += reply.quality
         last = reply
         // A viewer must not take a part of a series for the whole.
         if reply.omittedFiles > 0 { throw reply.outage }
         try accept(reply, to: request, showsGaps: showsGaps)
-        guard !isServer || items.count + omissions.count <= Self.maximumItems else {
+        guard !isServer || items.count + omissions.count + quality.count <= Self.maximumItems else {
           throw TooWide(
             description: "The request covers more than \(Self.maximumItems) series or files.")
         }
@@ -53,6 +55,7 @@ extension Site {
       last.items = items
       last.omissions = omissions
       last.apart = apart
+      last.quality = quality
       return last
     }
   }
@@ -109,6 +112,7 @@ extension Site {
     throws
   {
     try request.filter?.confirm(reply.coverage)
+    try request.confirmPriors(in: reply)
     if !showsGaps { try reply.coverage?.requireComplete() }
     noteOutage(asOf: Timestamp(nonzero: reply.asOfMilliseconds))
   }
@@ -224,7 +228,13 @@ extension Site {
   @discardableResult package func changeList(_ change: ChangeListRequest) async throws -> CaseList {
     var request = change
     request.command = command.bytes
-    return try await call(ImageUserMethods.changeList, request, seconds: 600)
+    let list = try await call(ImageUserMethods.changeList, request, seconds: 600)
+    guard change.deleteList || list.shows(viewsAndOrderOf: change) else {
+      throw RPCError(
+        .failedPrecondition,
+        "the list is saved without its views or its order; upgrade the user's daemon")
+    }
+    return list
   }
 }
 

@@ -16,6 +16,7 @@ extension Site {
     request.pseudonymised = purpose == .research
     // A daemon that knows no purposes refuses withheld patients to a server only by this flag.
     request.recent = isServer
+    request.frozen = readsFrozen
     return request
   }
 
@@ -56,8 +57,15 @@ extension Site {
   package func frame(_ request: GetFrameRequest) async throws -> (
     ClientCall<GetFrameRequest, FrameReply>, FrameReply
   ) {
-    try await stream(ImageUserMethods.getFrame, request, seconds: 600) {
-      ($0, try await $0.header())
+    var request = request
+    request.purpose = purpose
+    return try await stream(ImageUserMethods.getFrame, request, seconds: 600) {
+      let header = try await $0.header()
+      // A daemon that knows no purposes would send the original's pixels.
+      guard header.isForResearch || purpose != .research else {
+        throw RPCError(.unimplemented, "the user's daemon cannot check frames; upgrade it first")
+      }
+      return ($0, header)
     }
   }
 

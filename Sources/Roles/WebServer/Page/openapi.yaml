@@ -56,13 +56,19 @@ x-shared:
      *patient, *uid, *within, *searchable,
      {name: pseudonymised, in: query, schema: {type: boolean},
       description: "The form for researchers. The field `Left-Out-Files` counts the files without it."},
+     {name: media, in: query, schema: {type: boolean},
+      description: "For one person: DICOM files with a DICOMDIR, and index.html with pictures and reports. At most 40,000 files."},
+     {name: pages, in: query, schema: {type: boolean},
+      description: "With `list`: teaching pages without names. The fields `Left-Out-Cases` and `Left-Out-Notes` count what stays."},
+     {name: notes, in: query, schema: {type: boolean},
+      description: "With `pages`: you have checked that the titles and notes name nobody."},
      {name: list, in: query, schema: *id,
       description: The cases of this list. It excludes the filters.}]
   id: &path_id {name: id, in: path, required: true, schema: *id,
                 description: "The id of a patient, a study, a series or a file. Below /api/lists, the id of a list."}
   short_id: &path_short_id
     {name: id, in: path, required: true, schema: &short_id {type: string, pattern: "^[0-9a-f]{16}$"},
-     description: "The id of the kept query or of the token, from the answer that made it."}
+     description: "The id of the kept query, the token or the link, from the answer that made it."}
   frame: &frame {name: frame, in: query, schema: {type: integer, minimum: 1, maximum: 1000000},
                  description: "The frame of the file, from 1. Default: the middle one."}
   size: &size {name: size, in: query, schema: {type: integer, minimum: 16, maximum: 4096},
@@ -121,6 +127,7 @@ x-shared:
       description: |
         patient/study/series/file, and manifest.csv with a row for each file. A file that cannot be
         fetched has only a row, with its problem. If a server fails, the connection breaks.
+        With `media` or `pages` there is no manifest, and it also breaks if a file cannot be fetched.
       content: {application/zip: {schema: {type: string, format: binary}}}
   done: &done {<<: *problems, "204": {description: Done.}}
 
@@ -138,6 +145,7 @@ paths:
          {name: apart, in: query, schema: {type: boolean},
           description: "Whether the first page of a search by words has `apart`. By default as `counts`."},
          {name: features, in: query, schema: {type: boolean}, description: "Add what searches compare. The limit is then 50."},
+         {name: priors, in: query, schema: {type: boolean}, description: "Add `priors` to each case. Not for researchers."},
          {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
           description: The `next` of the previous page.}]
       responses:
@@ -192,8 +200,12 @@ paths:
                 properties:
                   case: *case
                   study: *cases
+                  left_out:
+                    type: array
+                    description: For a researcher, the files of the series that are not listed, by their cause.
+                    items: {type: object, required: [cause, files], properties: {cause: {type: string}, files: {type: integer}}}
                   labels: {<<: *label_list, description: "The labels of patient, study and series, with their levels."}
-                  files:
+                  files: &case_files
                     type: array
                     items:
                       type: object
@@ -202,9 +214,59 @@ paths:
                         id: *id
                         frames: {type: integer, description: "0 if the file has no picture."}
                         transfer_syntax: {type: string, description: "The UID of a DICOM file's encoding."}
+                        damage: {type: string, description: "Why the file is damaged, or why its pixels cannot be read."}
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
                         middle_frame: {type: integer, description: "The central frame of an enhanced object, from 1."}
                         labels: {<<: *label_list, description: The file's own labels.}
+                        levels: &slice_levels
+                          type: array
+                          description: For each frame its distance from the patient's origin along its normal, which points to the left, back or head. Null without a position.
+                          items:
+                            type: [object, "null"]
+                            properties: {millimetres: {type: number}, normal: {type: array, items: {type: number}}}
+  /api/cases/{id}/priors:
+    get:
+      operationId: getPriors
+      summary: A case beside the earlier series of the same person that fit it; not for researchers
+      description: A study, or the latest study of a patient, stands for its largest series that has a prior.
+      parameters:
+        [*path_id,
+         {name: with, in: query, schema: {type: array, maxItems: 3, items: *id},
+          description: "Series to compare instead of the priors. Those of another person are refused."},
+         {name: frame, in: query, schema: {type: integer, minimum: 1, maximum: 1000000},
+          description: "The frame of the case's `file_id` whose level is looked up. By default the middle one."}]
+      responses:
+        <<: *problems
+        "200":
+          description: If nothing fits, `compared` is empty, and the case's `no_prior` says why.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [case, files, compared]
+                properties:
+                  case: *case
+                  files: *case_files
+                  compared:
+                    type: array
+                    description: The priors, the best one first.
+                    items:
+                      type: object
+                      required: [case, files, level]
+                      properties:
+                        case: *case
+                        files: *case_files
+                        level:
+                          type: [object, "null"]
+                          description: Null if the series have no parallel slices with positions.
+                          required: [offset_millimetres, basis, sure]
+                          properties:
+                            offset_millimetres: {type: number, description: "Add it to a level of the case to get the same place here."}
+                            basis: {enum: [positions, embeddings, descriptors], description: "What the offset was found by."}
+                            sure: {type: boolean, description: "If false, the offset may be far off."}
+                            file_id: {<<: *id, description: "The slice at the level of the case's `file_id`."}
+                            frame: {type: integer, description: "The frame of that slice, from 1."}
+                            distance_millimetres: {type: number, description: "How far that slice is from the level. It is large if the series ends before it."}
   /api/cases/{id}/history:
     get:
       operationId: getHistory
@@ -342,6 +404,8 @@ paths:
         - {name: id, in: query, required: true, schema: {type: array, minItems: 1, maxItems: 100, items: *id},
            description: "The id of a file. Repeat it for each file."}
         - {name: uncompressed, in: query, schema: {type: boolean}, description: Decompress the pixels of DICOM.}
+        - {name: frozen, in: query, schema: {enum: [original, pseudonymised]},
+           description: "Read for a data set of this form. You then also get the removed and replaced files that a set keeps."}
       responses:
         <<: *problems
         "200":
@@ -447,7 +511,135 @@ paths:
           description: The files to try as the query, counted from 0, the best one first. `series` has all slices around that one, in anatomical order.
           content:
             application/json:
-              schema: {type: object, required: [files, series], properties: {files: &indices {type: array, items: {type: integer}}, series: *indices}}
+              schema: {type: object, required: [files, series], properties: {files: &indices {type: array, items: {type: integer}}, series: *indices, levels: {<<: *slice_levels, description: The level of each file of `series`.}}}
+  /api/volumes:
+    post:
+      operationId: planVolumes
+      summary: Arrange the slices of DICOM files as volumes
+      description: >-
+        The body has for each file a line of JSON, and then the file up to the value of its pixel data.
+        The line has `name` for messages, `bytes`, and optionally a number `content` that only files with equal pixels share; it reveals copies.
+        A series may have 200,000 slices. A damaged header gives the status 422. Nothing is stored.
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "200":
+          description: Vectors are millimetres towards the patient's left, back and head. Indices count from 0.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [files, stacks]
+                properties:
+                  files:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        columns: {type: integer}
+                        rows: {type: integer}
+                        frames: {type: integer}
+                        bits_allocated: {type: integer}
+                        bits_stored: {type: integer}
+                        signed: {type: boolean}
+                        plain: {type: boolean, description: Whether the pixels are uncompressed grey integers in little endian.}
+                        scales:
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              unit: {type: string}
+                              precise_factor: {type: number, description: "The factor to the floating-point values of Philips, or 1."}
+                              pieces:
+                                type: array
+                                description: Each maps the stored numbers from `first` to `last` by its table, or else by its line. A single one applies to all numbers.
+                                items:
+                                  type: object
+                                  properties: {first: {type: number}, last: {type: number}, slope: {type: number}, intercept: {type: number}, table: &reals {type: array, items: {type: number}}}
+                  stacks:
+                    type: array
+                    description: The largest stack that is no localizer comes first.
+                    items:
+                      type: object
+                      properties:
+                        columns: {type: integer}
+                        rows: {type: integer}
+                        frames: {type: integer}
+                        first: {type: string, description: The name of its first slice.}
+                        colour: {type: boolean}
+                        localizer: {type: boolean}
+                        positions: {type: array, items: *reals, description: The first voxel of each slice of a volume.}
+                        steps: {type: array, items: *reals, description: "The steps to the next column, row and slice, as far as they are true for all slices."}
+                        problem: {type: string, description: "Why there are fewer than three steps, or empty."}
+                        faults: {type: array, items: {type: string}, description: "Slices that are missing, or that cannot be assigned to a volume."}
+                        remarks: {type: array, items: {type: string}}
+                        volumes:
+                          type: array
+                          description: Only the complete ones.
+                          items:
+                            type: object
+                            properties:
+                              facts: {type: object, description: "What the files state, such as echo_time and b_value."}
+                              slices: {type: array, items: *indices, description: "For each slice its file, its frame, its first column and row in that frame, and its scale."}
+  /api/quality:
+    post:
+      operationId: reviewQuality
+      summary: Rank series by how likely their labels or files are wrong
+      description: It needs the role reader or researcher, and takes at most 50,000 series. Nothing is changed.
+      parameters:
+        [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+         *patient, *uid, *within, *searchable,
+         {name: key, in: query, schema: {type: string, default: diagnosis}, description: The label that is compared with the pictures.},
+         {name: all, in: query, schema: {type: boolean}, description: Also list the series without an issue.}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties: {cases: {type: array, items: *id, minItems: 1, maxItems: 50000, description: Ids in place of filters.}}
+      responses:
+        <<: *problems
+        "200":
+          description: The highest scores come first.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [key, series, unembedded, compared, agreeing, values, keys, cases]
+                properties:
+                  key: {type: string}
+                  series: {type: integer}
+                  unembedded: {type: integer, description: The number of series whose labels and looks could not be checked.}
+                  compared: {type: integer, description: The number of labels that were compared with their pictures.}
+                  agreeing: {type: integer, description: The number of those that the pictures suggest too.}
+                  values: {type: array, items: {type: string}, description: "The compared values, the most frequent first."}
+                  keys: {type: array, items: {type: string}, description: The most frequent keys of labels.}
+                  cases:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, patient_id, file_id, frame, values, score, suggested, label_target, issues]
+                      properties:
+                        id: *id
+                        patient_id: {type: string}
+                        file_id: {type: string}
+                        frame: {type: integer, description: "Counted from 1; 0 is the middle one."}
+                        values: {type: array, items: {type: string}}
+                        score: {type: number, description: From 0 to 1.}
+                        suggested: {type: string}
+                        label_target: {type: string, description: "The id at which a new label takes effect; empty for another site's case."}
+                        issues:
+                          type: array
+                          items:
+                            type: object
+                            required: [kind, score, detail, others]
+                            properties:
+                              kind: {enum: [label, copy, outlier, gap, damaged]}
+                              score: {type: number}
+                              detail: {type: string}
+                              others: {type: array, items: {type: object}, description: "The copy or the nearest cases, each with the first five keys of a case."}
   /api/tables:
     post:
       operationId: readTable
@@ -832,7 +1024,8 @@ paths:
         <<: *problems
         "201":
           description: The path of the link, and the number and the ids of the files without a pseudonymised form.
-          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts, left_out_causes: *texts}}}}
+          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts, left_out_causes: *texts,
+                    left_out_cases: {type: integer}, left_out_notes: {type: integer}}}}}
   /api/cases/{id}/viewer:
     post:
       operationId: makeViewerLink
@@ -942,6 +1135,8 @@ paths:
               properties:
                 name: {type: string, maxLength: 200}
                 remove: {type: array, maxItems: 1000, items: *id}
+                order: {type: array, maxItems: 1000, items: *id,
+                        description: "Files of the list. Their entries take this order, in the places that they have."}
                 put:
                   type: array
                   maxItems: 1000
@@ -955,8 +1150,118 @@ paths:
                       frame: {type: integer, minimum: 0, maximum: 1000000, description: "From 1. 0: the middle one."}
                       label: {type: string, maxLength: 200}
                       note: {type: string, maxLength: 4000}
+                      view: &view
+                        type: [object, "null"]
+                        description: How the frame is shown. Without it, an entry keeps its view unless its frame changes. An empty one removes it.
+                        additionalProperties: false
+                        properties:
+                          window: {type: [array, "null"], minItems: 2, maxItems: 2, items: {type: number}, description: "Centre and width; null for the file's."}
+                          inverted: {type: boolean}
+                          zoom: {type: number, minimum: 0.1, maximum: 100, description: 1 fits the picture.}
+                          x: {type: number, minimum: -100, maximum: 100, description: "The move to the right, as a share of the picture's width."}
+                          "y": {type: number, minimum: -100, maximum: 100, description: "The move down, as a share of its height."}
+                          tile: {type: integer, minimum: 0, maximum: 1023, description: "The tile of a mosaic, from 0."}
+                          boxes: {type: array, maxItems: 32, description: "Each is x, y, width and height in displayed pixels.",
+                                  items: {type: array, minItems: 4, maxItems: 4, items: {type: integer, minimum: 0}}}
       responses: {<<: *problems, "200": *a_list}
     delete: {operationId: deleteList, summary: Delete your list, responses: *done}
+  /api/datasets:
+    get:
+      operationId: getDatasets
+      summary: All versions of the data sets, also deleted ones. Researchers get only pseudonymised sets
+      parameters:
+        - {name: within, in: query, schema: {type: array, maxItems: 1000, items: *id},
+           description: "Only the sets with cases of these patients, studies or series. Not for researchers."}
+      responses:
+        <<: *problems
+        "200":
+          description: Without their cards.
+          content:
+            application/json:
+              schema: {type: object, required: [datasets],
+                       properties: {datasets: {type: array, items: &dataset {$ref: "#/components/schemas/Dataset"}}}}
+    post:
+      operationId: freezeDataset
+      summary: Freeze the cases that match the filters, as the next version of a name
+      description: A field that is missing is that of the last version, or the default. A request may take an hour.
+      parameters:
+        [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+         *patient, *uid, *searchable, *within]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name]
+              additionalProperties: false
+              properties:
+                name: {type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$"}
+                target: {type: string, minLength: 1, maxLength: 64, description: "The label to stratify by; by default diagnosis."}
+                split: {type: string, description: "Percentages of train, validation and test; by default 70,15,15."}
+                seed: {type: integer, minimum: 0, maximum: 4294967295}
+                pseudonymised: {type: boolean, description: "A researcher's sets always are. It is not taken from the last version."}
+                cases: {type: array, minItems: 1, maxItems: 100000, items: *id, description: "Only the cases of these ids."}
+                request: {<<: *id, description: "Random digits. If you repeat the request with them, you get the same version."}
+      responses:
+        <<: *problems
+        "201": &a_dataset {description: The set with its card., content: {application/json: {schema: *dataset}}}
+  /api/datasets/{set}:
+    parameters:
+      - &path_set {name: set, in: path, required: true, schema: {type: string, minLength: 1},
+                   description: "NAME for the last version, NAME:VERSION, the id, or at least 12 digits of the digest."}
+    get:
+      operationId: getDataset
+      summary: A data set with its card
+      responses: {<<: *problems, "200": *a_dataset}
+    delete: {operationId: deleteDataset, summary: "Delete your set, given as NAME:VERSION", responses: *done}
+  /api/datasets/{set}/cases:
+    parameters: [*path_set]
+    get:
+      operationId: getDatasetCases
+      summary: The cases that are left in a data set
+      parameters:
+        - {name: number, in: query, schema: {type: array, maxItems: 1000, items: {type: integer, minimum: 0, maximum: 4294967295}},
+           description: "Only the cases with these numbers. The last line then has no card."}
+      responses:
+        <<: *problems
+        "200":
+          description: |
+            A line of JSON for each case, as `sfmedir dataset cases --json` prints it. The last line is the set, with
+            the type `dataset`; without it the answer has broken off. Fetch the files from /api/files with `frozen`.
+          content: {application/x-ndjson: {schema: {type: string}}}
+  /api/links:
+    get:
+      operationId: getLinks
+      summary: Your links to studies, the latest first
+      responses:
+        <<: *problems
+        "200":
+          description: Without their addresses and codes.
+          content:
+            application/json:
+              schema: {type: object, required: [allowed, links],
+                       properties: {allowed: {type: boolean}, links: {type: array, items: &link {$ref: "#/components/schemas/Link"}}}}
+    post:
+      operationId: makeLink
+      summary: Make a link that opens one study of your site for one recipient; an officer must have allowed links
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [id, recipient]
+              additionalProperties: false
+              properties:
+                id: {<<: *id, description: The id of the study.}
+                recipient: {type: string, minLength: 1, maxLength: 200, description: "Who gets the link. The audit keeps it."}
+                days: {type: integer, minimum: 1, maximum: 30, default: 7}
+      responses:
+        <<: *problems
+        "201": {description: The only answer with the address and the code. Pass them on separately., content: {application/json: {schema: *link}}}
+  /api/links/{id}:
+    delete: {operationId: revokeLink, summary: Revoke your link, parameters: [*path_short_id], responses: *done}
   /api/tokens:
     get:
       operationId: getTokens
@@ -1017,6 +1322,7 @@ paths:
                 required: [name, title, site, roles, ends_at]
                 properties: {name: {type: string, description: As in the audit.}, title: {type: string},
                              viewer: {type: boolean, description: The site has an OHIF.},
+                             links: {type: boolean, description: The site allows links to studies.},
                              attributes: {type: array, items: {type: object},
                                           description: "The searchable attributes: name, title, is_text and for_researchers."},
                              stand_ins: {type: array, items: {type: string},
@@ -1095,6 +1401,24 @@ components:
         bytes: {type: integer, description: "The size of all files of the series."}
         labels: *label_values
         report: {type: string, description: Not in results and lists.}
+        priors:
+          type: array
+          description: If requested, up to three earlier series of the same person that fit, the best one first.
+          items:
+            type: object
+            required: [id, study_id, date, differences]
+            properties:
+              id: *id
+              study_id: *id
+              date: {type: string, description: YYYY-MM-DD}
+              differences: {type: array, items: {type: string}, description: 'Such as "without contrast".'}
+        no_prior:
+          type: [object, "null"]
+          description: Why `priors` is empty.
+          properties:
+            reason: {enum: [first_study, nothing_fits, no_scan, no_date, undecided, other_site]}
+            detail: {type: string}
+        open_doubt: {type: boolean, description: "With `priors`: staff have yet to decide which studies are of this person."}
         clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
         verdicts: {type: array, items: {enum: [affirmed, suspected, denied, unknown]}, description: One for each of `clauses`.}
         reason: {enum: [suspected, unknown, related], description: "Only in `apart`: why the case is no match."}
@@ -1280,7 +1604,65 @@ components:
           items:
             type: object
             required: [case, frame, label, note]
-            properties: {case: *case, frame: {type: integer}, label: {type: string}, note: {type: string}}
+            properties: {case: *case, frame: {type: integer}, label: {type: string}, note: {type: string}, view: *view}
+    Link:
+      type: object
+      required: [id, study_id, recipient, created_at, ends_at, wrong_codes, locked]
+      properties: {id: *short_id, study_id: *id, recipient: {type: string}, created_at: *time, ends_at: *time,
+                   wrong_codes: {type: integer}, locked: {type: boolean, description: It has had ten wrong codes.},
+                   case: {anyOf: [*case, {type: "null"}], description: "In the list: a series of the study, or null if the link opens nothing."},
+                   url: {type: string}, code: {type: string}}
+    Dataset:
+      type: object
+      description: The keys from `cases` on are the card. They describe the cases that are left.
+      required: [type, id, name, version, digest, author, own, frozen_at, frozen_cases, target, multilabel, shares, seed,
+                 pseudonymised, filters, deleted]
+      properties:
+        type: {const: dataset}
+        id: {type: string, pattern: "^[0-9a-f]{16}$"}
+        name: {type: string}
+        version: {type: integer}
+        digest: {type: string, description: "The SHA-256 to cite. It covers files, labels, persons and parts."}
+        author: {type: string}
+        own: {type: boolean, description: "You are its author."}
+        frozen_at: *time
+        frozen_cases: {type: integer}
+        target: {type: string}
+        multilabel: {type: boolean, description: "A case has several values of the target."}
+        shares: &parts {type: object, required: [train, validation, test],
+                        properties: {train: {type: integer}, validation: {type: integer}, test: {type: integer}}}
+        seed: {type: integer}
+        pseudonymised: {type: boolean}
+        filters: {type: array, items: {type: string}, description: "Without the values that may name a person."}
+        deleted: {type: boolean}
+        cases: *parts
+        persons: *parts
+        files: {type: integer}
+        slices: {type: integer}
+        classes: {type: array, items: {type: string}, description: "The target's values by their numbers; empty if none of their cases is left."}
+        dropped: {type: integer, description: "The frozen cases that are erased, withheld or held back."}
+        present_digest: {type: string, description: "It equals `digest` unless cases have dropped out."}
+        counts:
+          type: array
+          items:
+            type: object
+            required: [property, value, further_values, cases]
+            properties: {property: {enum: [label, modality, device, site, year]}, value: {type: string},
+                         further_values: {type: integer, description: "If not 0, the sum of so many rare values."}, cases: *parts}
+        left_out:
+          type: array
+          items: {type: object, required: [reason, cases, text],
+                  properties: {reason: {type: string}, cases: {type: integer}, text: {type: string}}}
+        shortcuts:
+          type: array
+          description: How well the device or the site alone predicts each value of the target for new patients.
+          items: {type: object, required: [property, value, auroc, predicts],
+                  properties: {property: {enum: [device, site]}, value: {type: string}, auroc: {type: number}, predicts: {type: boolean}}}
+        joined_persons: {type: integer, description: "Patients who share a part for a near copy or a proposed merge."}
+        moved_persons: {type: integer, description: "Patients who had another part in an earlier version."}
+        crossing_persons: {type: integer, description: "Patients who are in several parts, because they were merged since."}
+        unembedded_cases: {type: integer, description: "Cases that were compared without an embedding."}
+        warnings: {type: array, items: {type: string}}
     Token:
       type: object
       required: [id, name, roles, created_at, used_at, ends_at]
