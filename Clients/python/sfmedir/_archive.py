@@ -359,7 +359,9 @@ class Archive:
     def pixels(self, id: str, frame: int | None = None) -> np.ndarray:
         """The values of a frame, for CT in HU: float32, [rows][columns] or [rows][columns][3]."""
         path = f"files/{self._id(id)}/values"
-        response = self._http.request("GET", path, params=as_query({}, frame=frame, raw=True))
+        response = self._http.request("GET", path, params=as_query({}, frame=frame))
+        if json.loads(response.headers["Frame"]).get("table"):
+            response = self._http.request("GET", path, params=as_query({}, frame=frame, raw=True))
         about = json.loads(response.headers["Frame"])
         if max(about["display_width"], about["display_height"]) > 4096:
             warnings.warn("this frame may be scaled down; export the file instead", stacklevel=2)

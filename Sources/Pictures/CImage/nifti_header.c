@@ -73,6 +73,16 @@ SfmedirImageStatus sfmedir_nifti_header(
     if (image == NULL)
         return image_fail(message, SFMEDIR_IMAGE_CORRUPT, "the NIfTI header is invalid");
     read_image(image, dim, header);
+    const int unit = image->xyz_units;
+    header->unit_millimetres = unit == NIFTI_UNITS_METER    ? 1000
+                               : unit == NIFTI_UNITS_MM     ? 1
+                               : unit == NIFTI_UNITS_MICRON ? 0.001
+                                                            : 0;
+    // The library has replaced a spacing that is 0 or not finite with 1.
+    for (int n = 1; n <= 3 && n <= dim[0]; n++) {
+        const double spacing = is_one ? raw.one.pixdim[n] : raw.two.pixdim[n];
+        if (dim[n] > 1 && !isnormal(spacing)) header->unit_millimetres = 0;
+    }
     nifti_image_free(image);
     return SFMEDIR_IMAGE_OK;
 }

@@ -38,6 +38,8 @@ package struct Calibration: Sendable, Equatable {
 }
 
 extension Calibration {
+  init(ofSlice spacing: Spacing?) { self.spacing = spacing }
+
   init(_ attributes: DisplayAttributes) {
     let items = attributes.object.items(DicomTag(0x0018, 0x6011, .sq))
     guard items.isEmpty else {
@@ -53,20 +55,25 @@ extension Calibration {
     }
     let isCorrected = ["GEOMETRY", "FIDUCIAL"].contains(
       attributes.string(DicomTag(0x0028, 0x0A02, .cs)) ?? "")
-    if let own = stated[0], isCorrected {
+    let own = stated[0].flatMap { isCorrected || Self.isTrusted($0, attributes) ? $0 : nil }
+    let uncorrected = stated[1] ?? stated[2]
+    if let own, attributes.isSlice {
+      spacing = own
+    } else if let own, isCorrected {
       spacing = own
       place = .calibrated
-    } else if let uncorrected = stated[1] ?? stated[2] {
-      spacing = uncorrected
-      place = stated[1] == nil ? .film : .detector
-      guard let own = stated[0], Self.isTrusted(own, attributes),
-        abs(own.width / uncorrected.width - 1) > 0.001
-      else { return }
+    } else if let own, let uncorrected, abs(own.width / uncorrected.width - 1) > 0.001 {
       // A Pixel Spacing that differs was corrected (PS3.3 10.7.1.1). No correction makes it larger,
       // but scaling the picture down does.
       spacing = own
       place = own.width < uncorrected.width ? .calibrated : .projection
-    } else if let own = stated[0], Self.isTrusted(own, attributes) {
+    } else if let detector = stated[1], let factor = attributes.magnification {
+      spacing = Spacing(width: detector.width / factor, height: detector.height / factor)
+      place = .calibrated
+    } else if let uncorrected {
+      spacing = uncorrected
+      place = stated[1] == nil ? .film : .detector
+    } else if let own {
       spacing = own
       place = attributes.isProjection ? .projection : .patient
     }

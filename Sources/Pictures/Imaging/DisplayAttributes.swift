@@ -68,10 +68,22 @@ struct DisplayAttributes: Sendable {
   /// The number by which related SOP classes begin, such as 7 for screen shots.
   var family: Int? { DicomUID.storageFamily(of: object.string(.classUID) ?? "") }
 
-  /// Whether the frame shows the shadow of the patient, and no slice.
+  /// Whether the frame is a section that was reconstructed from measurements.
+  var isSlice: Bool {
+    if modality == "CT" { return object.string(.imageType)?.contains("LOCALIZER") != true }
+    // 3D angiography and tomosynthesis have slices, and the modality of their projections.
+    let classUID = object.string(.classUID) ?? ""
+    return ["MR", "PT"].contains(modality)
+      || family == 13 && [".13.1.1", ".13.1.2", ".13.1.3"].contains(where: classUID.hasSuffix)
+  }
+
+  /// Whether the frame shows the shadow of the patient.
   var isProjection: Bool {
-    if modality == "CT" { return object.string(.imageType)?.contains("LOCALIZER") == true }
-    // Tomosynthesis and 3D angiography have slices, and the modality of their projections.
-    return family != 13 && ["CR", "DX", "MG", "XA", "RF", "IO", "PX", "RG"].contains(modality)
+    !isSlice && ["CT", "CR", "DX", "MG", "XA", "RF", "IO", "PX", "RG"].contains(modality)
+  }
+
+  /// The Estimated Radiographic Magnification Factor, or nil unless it is a possible one above 1.
+  var magnification: Double? {
+    numbers(DicomTag(0x0018, 0x1114, .ds)).first.flatMap { $0 > 1 && $0 <= 10 ? $0 : nil }
   }
 }

@@ -19,6 +19,8 @@ public struct Frame: Sendable {
   public let exclusion: Exclusion?
   /// The attributes of a DICOM frame.
   var attributes: DisplayAttributes?
+  /// The notes of a frame that has no DICOM attributes.
+  var ownNotes = FrameNotes()
   /// The way from measured values to greys, or nil if the pixels are ready for a screen.
   var grays: GrayPresentation?
   /// A function that returns the file's colours, or nil if ``shown`` has them.
@@ -73,7 +75,7 @@ public struct Frame: Sendable {
 
   /// What a viewer needs besides the pixels. Each access reads it from the attributes.
   package var notes: FrameNotes {
-    attributes.map { FrameNotes($0, scale: pixelScale) } ?? FrameNotes()
+    attributes.map { FrameNotes($0, scale: pixelScale) } ?? ownNotes
   }
 
   /// Returns the frame as people see it (docs/reference/pictures.md). It has the size of

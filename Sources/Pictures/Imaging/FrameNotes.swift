@@ -20,6 +20,13 @@ extension FrameNotes {
   /// The letters of the positive and the negative direction of the patient's x, y and z axes.
   private static let axes: [[Character]] = [["L", "R"], ["P", "A"], ["H", "F"]]
 
+  /// Creates the notes of a slice.
+  init(right: String, down: String, spacing: Calibration.Spacing?) {
+    self.right = right
+    self.down = down
+    calibration = Calibration(ofSlice: spacing)
+  }
+
   /// - Parameter scale: the size of a stored pixel in square ones.
   init(_ attributes: DisplayAttributes, scale: (x: Double, y: Double)) {
     if let letters = Self.letters(attributes) {
@@ -30,7 +37,10 @@ extension FrameNotes {
     calibration = Calibration(attributes)
     shutter = Shutter(attributes.holder(of: Shutter.shapeTag), of: attributes.object)
       .flatMap { DisplayShutter($0, scale: scale) }
-    mosaic = TileGrid(attributes.object)
+    // No scanner writes several mosaics into a file, and each would multiply the viewer's slices.
+    if attributes.object.integer(DicomTag(0x0028, 0x0008, .is)) ?? 1 <= 1 {
+      mosaic = TileGrid(attributes.object)
+    }
   }
 
   /// Returns the letters for the right and the lower edge.

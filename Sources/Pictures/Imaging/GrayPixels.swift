@@ -87,13 +87,15 @@ struct GrayPixels: Sendable {
   private func hounsfield(through fraction: (Double) -> Double) -> GrayImage {
     var samples = values.map { GrayRange.level(fraction: fraction(rescale($0))) }
     // The padding value may also occur in tissue, so only padding at the ends of a row counts.
-    if let padding { clearEndsOfRows(&samples, where: padding.contains) }
+    if let padding { fillEndsOfRows(&samples, with: 0, where: padding.contains) }
     return image(samples)
   }
 
   /// Blackens the pixels at both ends of each row, as far as their stored values are padding.
   @inline(__always)
-  func clearEndsOfRows(_ samples: inout [UInt16], where isPadding: (Double) -> Bool) {
+  func fillEndsOfRows(
+    _ samples: inout [UInt16], with black: UInt16, where isPadding: (Double) -> Bool
+  ) {
     @inline(__always) func clear(where isPadding: (Int) -> Bool) {
       samples.withUnsafeMutableBufferPointer { samples in
         for start in stride(from: 0, to: samples.count, by: width) {
@@ -101,8 +103,8 @@ struct GrayPixels: Sendable {
           var end = start + width
           while first < end, isPadding(first) { first += 1 }
           while first < end, isPadding(end - 1) { end -= 1 }
-          samples[start..<first].update(repeating: 0)
-          samples[end..<start + width].update(repeating: 0)
+          samples[start..<first].update(repeating: black)
+          samples[end..<start + width].update(repeating: black)
         }
       }
     }

@@ -29,18 +29,24 @@ struct GrayPresentation: Sendable {
     let own = byDefault
     let window = chosen?.replacing(own.window) ?? own.window
     let display = (chosen == nil ? own.table?.display : nil) ?? window.display ?? { _ in 0 }
-    let padding = padding(or: own.fill)
-    let everywhere = padding?.isOnlyAtEnds == false ? padding?.values : nil
-    var samples = pixels.values.map { stored in
-      let value = pixels.rescale(stored)
-      if value.isNaN || everywhere?.contains(value) == true { return 0 }
+    let samples = levels(black: 0, padding: padding(or: own.fill)) { value in
       let level = GrayRange.level(fraction: display(value))
       return pixels.isInverted ? 65_535 - level : level
     }
-    if let padding, padding.isOnlyAtEnds {
-      pixels.clearEndsOfRows(&samples) { padding.values.contains(pixels.rescale($0)) }
-    }
     return geometry.apply(to: pixels.image(samples))
+  }
+
+  /// Converts each value of the modality to a level, and padding to `black`.
+  private func levels(black: UInt16, padding: Padding?, _ level: (Double) -> UInt16) -> [UInt16] {
+    let everywhere = padding?.isOnlyAtEnds == false ? padding?.values : nil
+    var samples = pixels.values.map { stored in
+      let value = pixels.rescale(stored)
+      return value.isNaN || everywhere?.contains(value) == true ? black : level(value)
+    }
+    if let padding, padding.isOnlyAtEnds {
+      pixels.fillEndsOfRows(&samples, with: black) { padding.values.contains(pixels.rescale($0)) }
+    }
+    return samples
   }
 
   /// The values of the modality, with all that a viewer needs to show them.
@@ -51,10 +57,11 @@ struct GrayPresentation: Sendable {
     // The stored value of one step of the samples.
     var step = 1.0
     if case .reals = pixels.values, span > 0 { step = span / 65_535 }
-    var result = upright { stored in
+    let samples = pixels.values.map { stored in
       let sample = pixels.hasModalityTable ? pixels.rescale(stored) : (stored - least) / step
       return sample.isNaN ? 0 : UInt16(min(max(sample + 0.5, 0), 65_535))
     }
+    var result = upright(samples)
     if !pixels.hasModalityTable {
       result.intercept = pixels.rescale(least)
       result.slope = span > 0 ? (pixels.rescale(least + span) - result.intercept) / span * step : 1
@@ -66,17 +73,18 @@ struct GrayPresentation: Sendable {
     return result
   }
 
-  /// The output of the file's VOI table, or nil if a window applies instead.
+  /// The output of the file's VOI table with black padding, or nil if a window applies instead.
   var tableOutput: ValueImage? {
     guard pixels.table != nil, let table = byDefault.table else { return nil }
-    var result = upright { table[pixels.rescale($0)] }
+    let black = pixels.isInverted ? UInt16(table.fullScale) : 0
+    var result = upright(levels(black: black, padding: padding(or: nil)) { table[$0] })
     result.window = Window(center: table.fullScale / 2, width: table.fullScale)
     result.isTableOutput = true
     return result
   }
 
-  private func upright(_ sample: (Double) -> UInt16) -> ValueImage {
-    var result = ValueImage(ShownImage(geometry.upright(pixels.image(pixels.values.map(sample)))))
+  private func upright(_ samples: [UInt16]) -> ValueImage {
+    var result = ValueImage(ShownImage(geometry.upright(pixels.image(samples))))
     result.isInverted = pixels.isInverted
     return result
   }

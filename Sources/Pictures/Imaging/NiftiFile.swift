@@ -92,11 +92,10 @@ struct NiftiFile: FrameSource {
   /// left or back is at the right, and the head or the front is at the top.
   private static func axes(_ header: SfmedirNiftiHeader) -> (Axis, Axis, Axis) {
     let stored = [header.i, header.j, header.k]
-    let isOriented = Set(stored.map { ($0.direction + 1) / 2 }) == [1, 2, 3]
     var stride = 1
     var axes = stored.enumerated().map { index, axis in
       // The default is that of Analyze: towards left, anterior and superior.
-      let direction = isOriented ? Int(axis.direction) : [2, 3, 5][index]
+      let direction = header.isOriented ? Int(axis.direction) : [2, 3, 5][index]
       // This overflows only for sizes that the limits refuse.
       defer { stride &*= Int(axis.count) }
       return Axis(
@@ -145,6 +144,16 @@ struct NiftiFile: FrameSource {
   }
 
   func frame(_ index: Int) -> Frame {
+    var frame = pixels(index)
+    let size = [across, down].map { $0.spacing * header.unit_millimetres }
+    let letters = [across, down].map { header.isOriented ? ["L", "P", "F"][$0.line] : "" }
+    frame.ownNotes = FrameNotes(
+      right: letters[0], down: letters[1],
+      spacing: size.allSatisfy(\.isNormal) ? .init(width: size[0], height: size[1]) : nil)
+    return frame
+  }
+
+  private func pixels(_ index: Int) -> Frame {
     let width = across.count
     let height = down.count
     let bytes = gather(
@@ -167,4 +176,9 @@ struct NiftiFile: FrameSource {
     frame.isTakenForCT = isHounsfield
     return frame
   }
+}
+
+extension SfmedirNiftiHeader {
+  /// Whether the sform or the qform gives each axis a direction in the patient.
+  fileprivate var isOriented: Bool { Set([i, j, k].map { ($0.direction + 1) / 2 }) == [1, 2, 3] }
 }

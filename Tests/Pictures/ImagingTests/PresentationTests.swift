@@ -168,9 +168,17 @@ import Testing
     #expect(try says([Self.spacing: #"1\1"#]) == "1.0 patient")
     #expect(try says([.modality: "US", Self.spacing: #"1\1"#]) == "unknown")
     #expect(try says([.modality: "DX", Self.imagerSpacing: fine]) == "0.2 detector")
-    #expect(try says([Self.spacing: fine, Self.imagerSpacing: fine]) == "0.2 detector")
-    #expect(try says([Self.spacing: #"0.1\0.1"#, Self.imagerSpacing: fine]) == "0.1 calibrated")
-    #expect(try says([Self.spacing: #"0.4\0.4"#, Self.imagerSpacing: fine]) == "0.4 projection")
+    for (modality, own, factor, expected) in [
+      ("DX", 0.2, "1", "0.2 detector"), ("DX", 0.1, "4", "0.1 calibrated"),
+      ("DX", 0.4, "", "0.4 projection"), ("MG", 0.2, "2", "0.1 calibrated"),
+      ("CT", 0.4, "2", "0.4 patient"),
+    ] {
+      let found = try says([
+        .modality: modality, Self.spacing: "\(own)\\\(own)", Self.imagerSpacing: fine,
+        Self.text(0x0018, 0x1114): factor,
+      ])
+      #expect(found == expected)
+    }
     #expect(try says([.modality: "CR", Self.spacing: fine]) == "0.2 projection")
     #expect(
       try says([.modality: "CT", .imageType: #"ORIGINAL\PRIMARY\LOCALIZER"#, Self.spacing: fine])
@@ -178,8 +186,34 @@ import Testing
     #expect(
       try says([.modality: "MG", .classUID: "1.2.840.10008.5.1.4.1.1.13.1.3", Self.spacing: fine])
         == "0.2 patient")
+    #expect(
+      try says([.modality: "MG", .classUID: "1.2.840.10008.5.1.4.1.1.13.1.4", Self.spacing: fine])
+        == "0.2 projection")
     #expect(try says([.classUID: "1.2.840.10008.5.1.4.1.1.7", Self.spacing: fine]) == "unknown")
     #expect(try says([Self.text(0x0018, 0x2010): fine]) == "0.2 film")
+  }
+
+  @Test func aNiftiSliceHasMillimetresOnlyWithAUnit() throws {
+    func notes(unit: UInt8, spacings: [Double]) throws -> FrameNotes {
+      var file = TestNifti(spacings: spacings).encoded()
+      // The field xyzt_units, in which 2 means millimetres and 3 micrometres.
+      file[123] = unit
+      return try PictureFile(file).frame(0).notes
+    }
+    let stated = try notes(unit: 2, spacings: [0.5, 0.75, 1])
+    #expect(stated.calibration.spacing == .init(width: 0.5, height: 0.75))
+    #expect([stated.right, stated.down] == ["L", "P"])
+    #expect(try notes(unit: 3, spacings: [500, 500, 500]).calibration.spacing?.width == 0.5)
+    #expect(try notes(unit: 0, spacings: [0.5, 0.75, 1]).calibration.spacing == nil)
+    #expect(try notes(unit: 2, spacings: [0, 0, 0]).calibration.spacing == nil)
+  }
+
+  @Test func theOutputOfATableHasBlackPadding() throws {
+    let film = try frame([0, 1, 2], columns: 3, [.photometricInterpretation: "MONOCHROME1"]) {
+      addTable([0, 1000, 3000], bits: 12, to: &$0)
+      $0.set(DicomTag(0x0028, 0x0120, .us), 0)
+    }
+    #expect(film.tableOutput?.image.samples == [4095, 1000, 3000])
   }
 
   @Test func slicesGetTheLettersOfTheirCosinesAndAnimalsNone() throws {

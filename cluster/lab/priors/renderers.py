@@ -53,7 +53,11 @@ def by_pydicom(data: pydicom.Dataset, index: int, window: Window | None) -> Pixe
         voi.VOILUTFunction = "LINEAR_EXACT"
     else:
         voi.update(flat[0x00281050:0x00281057])
-    greys = np.round(pixels.apply_windowing(values, voi))
+    if "WindowCenter" in voi:
+        greys = np.round(pixels.apply_windowing(values, voi))
+    else:
+        white = 2 ** flat.VOILUTSequence[0].LUTDescriptor[2] - 1
+        greys = np.round(pixels.apply_voi(values.astype(int), flat) / white * 255)
     if data.PhotometricInterpretation == "MONOCHROME1":
         greys = 255 - greys
     return np.asarray(np.stack([greys] * 3, -1), np.int16)

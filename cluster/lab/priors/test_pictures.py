@@ -1,9 +1,9 @@
 """Each door shows the greys that the file states, and the page measures only what is known."""
 
 import collections
+import contextlib
 import functools
 import json
-import re
 from pathlib import Path
 
 import numpy as np
@@ -306,10 +306,13 @@ def test_real_files_agree_with_pydicom_or_dcmtk(doors, blank_page, data):
         answer = line.get("file_id") and doors.api.get(f"files/{line['file_id']}/values")
         if not answer or not answer.is_success:
             print(f"  no picture: {name}")
+            with contextlib.suppress(Exception):
+                pydicom.pixels.pixel_array(file)
+                faults.append(f"{name}: only pydicom can show it")
             continue
         frame, one = json.loads(answer.headers["Frame"]), pydicom.dcmread(file)
         index = frame["frame"] - 1
-        has_window = frame["channels"] == 3 or re.search("Window Center", str(one))
+        has_window = frame["channels"] == 3 or frame["table"] or "Window Center" in str(one)
         window = None if has_window else own_window(frame)
         ours = [doors.rendered(one, index), by_page(blank_page, line["file_id"], index)]
         right = by_pydicom(one, index, window)

@@ -122,6 +122,8 @@ typedef struct {
 
 typedef struct {
     SfmedirNiftiAxis i, j, k;
+    /// The millimetres in a unit of the spacings. 0 if the file lacks the unit or a spacing.
+    double unit_millimetres;
     /// The product of all further dimensions. A double cannot overflow.
     double volumes;
     /// The position of the first voxel in the file. Any value may occur.

@@ -143,9 +143,12 @@ export class Viewer {
     const { viewport } = this;
     const { picture } = viewport;
     const { source, tile } = this.stack.slices[this.shownIndex] ?? {};
+    // A mark without a frame lies on the middle one.
+    const frameOf = (mark) => mark.frame || this.stack.slices[this.stack.indexOf(mark)].frame;
     const isHere = (mark) =>
+      picture &&
       mark.source === source &&
-      (mark.frame || 1) === picture?.frame &&
+      (frameOf(mark) || picture.frame) === picture.frame &&
       tileAt(picture, mark.points) === tile;
     viewport.marks = this.marks.filter(isHere);
     viewport.draw();
@@ -219,23 +222,20 @@ export class Viewer {
     return true;
   }
 
-  // Goes to the slice of a label, and draws its `box` or its `line` (x, y, x, y). A search from
-  // here then compares that box.
+  // Goes to the slice of a label, and draws its box. A search from here then compares that box.
   showMark(mark) {
     const [x, y, width, height] = mark.box ?? [];
     const box = mark.box ? { x, y, width, height } : null;
-    const points = box ? corners(box) : mark.line;
     const { picture } = this.viewport;
-    const tile = picture && points ? tileAt(picture, points) : mark.tile;
+    const tile = picture && box ? tileAt(picture, corners(box)) : mark.tile;
     const index = this.stack.indexOf({ ...mark, tile });
     if (this.stack.slices[index]?.source !== mark.source) return;
     this.play(false);
     // The box must not appear on the former slice.
     if (index !== this.index) this.viewport.show(null);
     this.go(index);
-    const [x0, y0, x1, y1] = mark.line ?? [];
-    const ruler = mark.line ? new Ruler({ x: x0, y: y0 }, { x: x1, y: y1 }) : null;
-    Object.assign(this.viewport, { box, ruler }).draw();
+    this.viewport.box = box;
+    this.viewport.draw();
   }
 
   // Loads one slice at a time, and skips those that the reader has passed meanwhile.
