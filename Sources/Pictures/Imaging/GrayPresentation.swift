@@ -143,6 +143,14 @@ struct GrayPresentation: Sendable {
   private func padding(or fill: ClosedRange<Double>?) -> Padding? {
     guard let stored = pixels.padding, case let all = pixels.values.extremes, all.overlaps(stored)
     else { return fill.map { Padding(values: $0, isOnlyAtEnds: false) } }
+    // Scanners also declare the darkest value of their noise, which would give black specks.
+    let darkest = pixels.isInverted ? all.upperBound : all.lowerBound
+    if stored == darkest...darkest, case .codes(let codes, let first) = pixels.values,
+      let next = UInt16(exactly: Int(darkest) - first + (pixels.isInverted ? -1 : 1)),
+      codes.contains(next)
+    {
+      return nil
+    }
     let ends = [stored.lowerBound, stored.upperBound].map(pixels.rescale)
     // True padding is outside the range of the picture (PS3.3 C.7.5.1.1.2). A modality table may
     // give it the value of tissue.

@@ -97,6 +97,14 @@ import Testing
     #expect(film.values.padding?.isOnlyAtEnds == (padding == 50))
   }
 
+  @Test(arguments: [(1, 64), (9, 0)])
+  func theDarkestValueOfNoiseIsNoPadding(next: Int, grey: UInt8) throws {
+    let slice = try frame([0, next, 300], columns: 3, [.windowCenter: "100", .windowWidth: "400"]) {
+      $0.set(DicomTag(0x0028, 0x0120, .us), 0)
+    }
+    #expect(greys(slice)[0] == grey)
+  }
+
   @Test func aConcaveShutterHidesItsGapInItsOwnGrey() throws {
     let film = try frame(
       [Int](repeating: 255, count: 35), columns: 7,

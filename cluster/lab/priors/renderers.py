@@ -26,6 +26,13 @@ def difference(one: Pixels, other: Pixels) -> int:
     return int(np.abs(one - other).max()) if one.shape == other.shape else 255
 
 
+def stretched(picture: Pixels, like: Pixels) -> Pixels:
+    """Returns the picture in the size of another one, by Pillow's Lanczos filter."""
+    image = Image.fromarray(picture.astype(np.uint8))
+    size = (like.shape[1], like.shape[0])
+    return np.asarray(image.resize(size, Image.Resampling.LANCZOS), np.int16)
+
+
 def with_groups(data: pydicom.Dataset, index: int) -> pydicom.Dataset:
     """Returns the attributes with the rescale and the window of an enhanced frame at the top."""
     flat = data.group_dataset(0x0028)
@@ -52,7 +59,8 @@ def by_pydicom(data: pydicom.Dataset, index: int, window: Window | None) -> Pixe
         voi.WindowCenter, voi.WindowWidth = (f"{number:.10g}" for number in window)
         voi.VOILUTFunction = "LINEAR_EXACT"
     else:
-        voi.update(flat[0x00281050:0x00281057])
+        for name in flat.dir("Window", "VOILUTFunction"):
+            voi.add(flat[name])
     if "WindowCenter" in voi:
         greys = np.round(pixels.apply_windowing(values, voi))
     else:
@@ -73,12 +81,14 @@ def by_dcmtk(file: Path, index: int, *options: str) -> Pixels | None:
     return None
 
 
-# The canvas has the picture's size, so the browser scales nothing.
+# The canvas has the size of the stored pixels, so the browser scales nothing.
 ON_THE_PAGE = """async ([source, frame, window]) => {
   const { values } = await import("/stack.js");
   const { Viewport } = await import("/viewport.js");
-  const picture = await values({ source, frame });
+  const own = await values({ source, frame });
+  const picture = { ...own, display_width: own.width, display_height: own.height };
   const canvas = document.body.appendChild(document.createElement("canvas"));
+  canvas.style.position = "fixed";
   canvas.style.width = `${picture.display_width}px`;
   canvas.style.height = `${picture.display_height}px`;
   const viewport = new Viewport(canvas, () => {}, () => {});

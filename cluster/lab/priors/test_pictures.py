@@ -15,7 +15,14 @@ from pydicom import uid
 from cluster.lab.dicom.objects import attributes, encoded, picture, scan
 from cluster.lab.dicom.web import http, path, real_files
 from cluster.lab.page.hospital import Hospital, press, settle
-from cluster.lab.priors.renderers import by_dcmtk, by_page, by_pydicom, decoded, difference
+from cluster.lab.priors.renderers import (
+    by_dcmtk,
+    by_page,
+    by_pydicom,
+    decoded,
+    difference,
+    stretched,
+)
 
 RAMP = np.tile(np.arange(256, dtype="<u2") * 16, (256, 1))
 CURVE = np.round((np.arange(4096) / 4095) ** 0.4 * 4095).astype("<u2")
@@ -290,6 +297,23 @@ def own_window(frame):
     return frame["window_center"] - step / 2, frame["window_width"] - step
 
 
+def references(file, index, window):
+    """Yields the name and the picture of each program that can decode the file."""
+    one = pydicom.dcmread(file)
+    with contextlib.suppress(RuntimeError, ValueError):
+        yield "pydicom", by_pydicom(one, index, window)
+    options = ["+Wi", "1"] if "WindowCenter" in one else []
+    if window:
+        options = ["+Ww", str(window[0] + 0.5), str(window[1] + 1)]
+    if (right := by_dcmtk(file, index, *options)) is not None:
+        yield "DCMTK", right
+
+
+def errors_of(rendered, on_page, right):
+    """The references keep oblong pixels, which DICOMweb makes square."""
+    return difference(rendered, stretched(right, like=rendered)), difference(on_page, right)
+
+
 @pytest.mark.timeout(3600)
 def test_real_files_agree_with_pydicom_or_dcmtk(doors, blank_page, data):
     """Without a window in the file, the references get the archive's."""
@@ -313,17 +337,15 @@ def test_real_files_agree_with_pydicom_or_dcmtk(doors, blank_page, data):
         frame, one = json.loads(answer.headers["Frame"]), pydicom.dcmread(file)
         index = frame["frame"] - 1
         has_window = frame["channels"] == 3 or frame["table"] or "Window Center" in str(one)
-        window = None if has_window else own_window(frame)
-        ours = [doors.rendered(one, index), by_page(blank_page, line["file_id"], index)]
-        right = by_pydicom(one, index, window)
-        errors, judge = [difference(shown, right) for shown in ours], "pydicom"
-        if max(errors) > 1:
-            other = by_dcmtk(file, index, *(["+Wi", "1"] if "WindowCenter" in one else []))
-            judge = "DCMTK"
-            if other is None or max(difference(shown, other) for shown in ours) > 1:
-                judge = "neither"
-                faults.append(f"{name}: {errors} in {(abs(ours[0] - right) > 1).mean():.4f}")
-        counts[judge, "the file's window" if has_window else "the archive's window"] += 1
+        ours = doors.rendered(one, index), by_page(blank_page, line["file_id"], index)
+        errors = {}
+        for judge, right in references(file, index, None if has_window else own_window(frame)):
+            errors[judge] = errors_of(*ours, right)
+            if max(errors[judge]) <= 1:
+                counts[judge, "the file's window" if has_window else "the archive's window"] += 1
+                break
+        else:
+            faults.append(f"{name}: DICOMweb and page differ by {errors}")
     print(
         *(f"  {count} agree with {key[0]}, by {key[1]}" for key, count in counts.items()), sep="\n"
     )
