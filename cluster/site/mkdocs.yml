@@ -67,6 +67,7 @@ nav:
       - docs/start/non-goals.md
   - Use:
       - docs/use/page.md
+      - docs/use/priors.md
       - docs/use/search.md
       - docs/use/findings.md
       - docs/use/research.md
