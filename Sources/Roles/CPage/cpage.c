@@ -26,6 +26,12 @@ static const struct {
     {"findings.js", (const unsigned char[]){
 #embed "../WebServer/Page/findings.js" suffix(, 0)
     }},
+    {"quality.js", (const unsigned char[]){
+#embed "../WebServer/Page/quality.js" suffix(, 0)
+    }},
+    {"datasets.js", (const unsigned char[]){
+#embed "../WebServer/Page/datasets.js" suffix(, 0)
+    }},
     {"api.js", (const unsigned char[]){
 #embed "../WebServer/Page/api.js" suffix(, 0)
     }},
@@ -136,6 +142,12 @@ static const struct {
     }},
     {"review-boxes.js", (const unsigned char[]){
 #embed "../WebServer/Page/review-boxes.js" suffix(, 0)
+    }},
+    {"handover.js", (const unsigned char[]){
+#embed "../WebServer/Page/handover.js" suffix(, 0)
+    }},
+    {"teaching.js", (const unsigned char[]){
+#embed "../WebServer/Page/teaching.js" suffix(, 0)
     }},
     {"review-parts.js", (const unsigned char[]){
 #embed "../WebServer/Page/review-parts.js" suffix(, 0)

@@ -11,6 +11,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "datasets.pb-c.h"
 #include "findings.pb-c.h"
 #include "mo.pb-c.h"
 #include "operations.pb-c.h"
@@ -30,6 +31,11 @@ typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
 typedef struct Sfmedir__V1__ApartSeries Sfmedir__V1__ApartSeries;
 typedef struct Sfmedir__V1__ApartCounts Sfmedir__V1__ApartCounts;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
+typedef struct Sfmedir__V1__QualityRequest Sfmedir__V1__QualityRequest;
+typedef struct Sfmedir__V1__QualityCase Sfmedir__V1__QualityCase;
+typedef struct Sfmedir__V1__QualityIssue Sfmedir__V1__QualityIssue;
+typedef struct Sfmedir__V1__QualityRow Sfmedir__V1__QualityRow;
+typedef struct Sfmedir__V1__QualitySummary Sfmedir__V1__QualitySummary;
 typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
 typedef struct Sfmedir__V1__ListSeriesReply Sfmedir__V1__ListSeriesReply;
 typedef struct Sfmedir__V1__Preview Sfmedir__V1__Preview;
@@ -49,10 +55,12 @@ typedef struct Sfmedir__V1__KeepQueryHeader Sfmedir__V1__KeepQueryHeader;
 typedef struct Sfmedir__V1__KeptQuery Sfmedir__V1__KeptQuery;
 typedef struct Sfmedir__V1__GetFrameRequest Sfmedir__V1__GetFrameRequest;
 typedef struct Sfmedir__V1__FrameReply Sfmedir__V1__FrameReply;
+typedef struct Sfmedir__V1__KeptView Sfmedir__V1__KeptView;
 typedef struct Sfmedir__V1__CaseListEntry Sfmedir__V1__CaseListEntry;
 typedef struct Sfmedir__V1__CaseList Sfmedir__V1__CaseList;
 typedef struct Sfmedir__V1__GetListsRequest Sfmedir__V1__GetListsRequest;
 typedef struct Sfmedir__V1__ChangeListRequest Sfmedir__V1__ChangeListRequest;
+typedef struct Sfmedir__V1__DatasetsRequest Sfmedir__V1__DatasetsRequest;
 typedef struct Sfmedir__V1__SiteSetting Sfmedir__V1__SiteSetting;
 typedef struct Sfmedir__V1__SiteSettings Sfmedir__V1__SiteSettings;
 typedef struct Sfmedir__V1__SiteHealthReply Sfmedir__V1__SiteHealthReply;
@@ -563,10 +571,153 @@ struct  Sfmedir__V1__ListSeriesRequest
    * of them is of another person.
    */
   ProtobufCBinaryData levels_against;
+  /*
+   * Asks for the quality of the selected series. The replies then have `quality` and no items.
+   */
+  Sfmedir__V1__QualityRequest *quality;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0, 0, {0,NULL} }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0, 0, {0,NULL}, NULL }
+
+
+/*
+ * What a review of the data's quality compares (docs/use/quality.md).
+ */
+struct  Sfmedir__V1__QualityRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The label whose values are compared with the pictures, such as diagnosis.
+   */
+  char *key;
+  /*
+   * Ids of any level that take the place of the filter; at most 50,000.
+   */
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
+};
+#define SFMEDIR__V1__QUALITY_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_request__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * A series in a review of the data's quality, with the picture that stands for it.
+ */
+struct  Sfmedir__V1__QualityCase
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData series_id;
+  ProtobufCBinaryData patient_id;
+  ProtobufCBinaryData file_id;
+  /*
+   * The number of the frame, counted from 1; 0 for the middle one.
+   */
+  uint32_t frame_number;
+  /*
+   * Its values of the compared label.
+   */
+  size_t n_values;
+  char **values;
+};
+#define SFMEDIR__V1__QUALITY_CASE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_case__descriptor) \
+    , {0,NULL}, {0,NULL}, {0,NULL}, 0, 0,NULL }
+
+
+/*
+ * What may be wrong with a series.
+ */
+struct  Sfmedir__V1__QualityIssue
+{
+  ProtobufCMessage base;
+  /*
+   * damaged, gap, copy, label or outlier.
+   */
+  char *kind;
+  /*
+   * How likely the issue is an error.
+   */
+  uint32_t score_millionths;
+  /*
+   * A phrase for people.
+   */
+  char *detail;
+  /*
+   * The copy, or the nearest cases of other patients.
+   */
+  size_t n_others;
+  Sfmedir__V1__QualityCase **others;
+};
+#define SFMEDIR__V1__QUALITY_ISSUE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_issue__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * The result of a review of the data's quality for one series.
+ */
+struct  Sfmedir__V1__QualityRow
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__QualityCase *subject;
+  /*
+   * The highest score of its issues, or that of its label if it has none.
+   */
+  uint32_t score_millionths;
+  /*
+   * The likeliest first.
+   */
+  size_t n_issues;
+  Sfmedir__V1__QualityIssue **issues;
+  /*
+   * The value that its pictures suggest; empty if they were not compared.
+   */
+  char *suggested;
+  /*
+   * The id at which a change of the label takes effect; empty for a series of another site.
+   */
+  ProtobufCBinaryData label_target;
+};
+#define SFMEDIR__V1__QUALITY_ROW__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_row__descriptor) \
+    , NULL, 0, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
+
+
+/*
+ * The extent of a review of the data's quality.
+ */
+struct  Sfmedir__V1__QualitySummary
+{
+  ProtobufCMessage base;
+  uint64_t series;
+  /*
+   * The number of searchable series that have no embedding yet.
+   */
+  uint64_t unembedded;
+  /*
+   * The number of series whose label was compared with their pictures.
+   */
+  uint64_t compared;
+  /*
+   * The number of those whose pictures suggest their own value.
+   */
+  uint64_t agreeing;
+  /*
+   * The compared values, the most frequent first.
+   */
+  size_t n_values;
+  char **values;
+  /*
+   * The most frequent keys of labels among the series.
+   */
+  size_t n_keys;
+  char **keys;
+};
+#define SFMEDIR__V1__QUALITY_SUMMARY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_summary__descriptor) \
+    , 0, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 typedef enum {
@@ -650,10 +801,19 @@ struct  Sfmedir__V1__ListSeriesReply
    * Only in the last message, if the search had words.
    */
   Sfmedir__V1__ApartCounts *apart_counts;
+  /*
+   * The answer to `quality`, the highest scores first.
+   */
+  size_t n_quality;
+  Sfmedir__V1__QualityRow **quality;
+  /*
+   * Only in the last message.
+   */
+  Sfmedir__V1__QualitySummary *quality_summary;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL }
+    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, NULL }
 
 
 /*
@@ -1026,10 +1186,14 @@ struct  Sfmedir__V1__GetFileRequest
    */
   protobuf_c_boolean pseudonymised;
   Sfmedir__V1__Purpose purpose;
+  /*
+   * Whether to return removed and replaced files too, if a data set keeps them.
+   */
+  protobuf_c_boolean frozen;
 };
 #define SFMEDIR__V1__GET_FILE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_request__descriptor) \
-    , {0,NULL}, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED }
+    , {0,NULL}, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0 }
 
 
 /*
@@ -1211,6 +1375,11 @@ struct  Sfmedir__V1__GetFrameRequest
    * a picture has the file's window.
    */
   protobuf_c_boolean is_raw;
+  /*
+   * What a stored frame is wanted for. A caller who states research must refuse a reply without
+   * `is_for_research`.
+   */
+  Sfmedir__V1__Purpose purpose;
   Sfmedir__V1__GetFrameRequest__PictureCase picture_case;
   union {
     ProtobufCBinaryData id;
@@ -1219,7 +1388,7 @@ struct  Sfmedir__V1__GetFrameRequest
 };
 #define SFMEDIR__V1__GET_FRAME_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_frame_request__descriptor) \
-    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_UNSPECIFIED, 0, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__WINDOW_FUNCTION__WINDOW_FUNCTION_UNSPECIFIED, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
 
 
 /*
@@ -1257,10 +1426,53 @@ struct  Sfmedir__V1__FrameReply
    */
   uint32_t frames;
   Sfmedir__V1__FrameDisplay *display;
+  /*
+   * Whether the gate has admitted the frame for research.
+   */
+  protobuf_c_boolean is_for_research;
 };
 #define SFMEDIR__V1__FRAME_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_reply__descriptor) \
-    , 0, 0, 0, 0, 0, 0, 0, 0, 0, NULL }
+    , 0, 0, 0, 0, 0, 0, 0, 0, 0, NULL, 0 }
+
+
+/*
+ * How a reader has shown a frame. The fixed64 fields are the bits of float64 values.
+ */
+struct  Sfmedir__V1__KeptView
+{
+  ProtobufCMessage base;
+  uint64_t window_center;
+  /*
+   * 0: the window of the file.
+   */
+  uint64_t window_width;
+  protobuf_c_boolean is_inverted;
+  /*
+   * The magnification; 1 fits the picture. 0: the same as 1.
+   */
+  uint64_t zoom;
+  /*
+   * How far the picture is moved to the right, as a share of its width.
+   */
+  uint64_t x;
+  /*
+   * How far the picture is moved down, as a share of its height.
+   */
+  uint64_t y;
+  /*
+   * The tile of a mosaic, counted from 1. 0: none.
+   */
+  uint32_t tile;
+  /*
+   * At most 32 boxes, in the pixels of the whole frame.
+   */
+  size_t n_boxes;
+  Sfmedir__V1__PictureRegion **boxes;
+};
+#define SFMEDIR__V1__KEPT_VIEW__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_view__descriptor) \
+    , 0, 0, 0, 0, 0, 0, 0, 0,NULL }
 
 
 /*
@@ -1279,10 +1491,15 @@ struct  Sfmedir__V1__CaseListEntry
   uint32_t frame_number;
   char *label;
   char *note;
+  /*
+   * The view of the frame. A change without one keeps the entry's view unless it names another
+   * frame. An empty one removes it.
+   */
+  Sfmedir__V1__KeptView *view;
 };
 #define SFMEDIR__V1__CASE_LIST_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__case_list_entry__descriptor) \
-    , {0,NULL}, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL }
 
 
 /*
@@ -1365,10 +1582,47 @@ struct  Sfmedir__V1__ChangeListRequest
    * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
+  /*
+   * The ids of files in the list. Their entries take this order, in the places that they have.
+   */
+  size_t n_order;
+  ProtobufCBinaryData *order;
 };
 #define SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_list_request__descriptor) \
-    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
+    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL }
+
+
+typedef enum {
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION__NOT_SET = 0,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_LIST = 1,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_READ = 2,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_FREEZE = 3,
+  SFMEDIR__V1__DATASETS_REQUEST__ACTION_DISCARD = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__DATASETS_REQUEST__ACTION__CASE)
+} Sfmedir__V1__DatasetsRequest__ActionCase;
+
+/*
+ * A request about data sets.
+ */
+struct  Sfmedir__V1__DatasetsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The series to freeze.
+   */
+  Sfmedir__V1__SeriesFilter *filter;
+  Sfmedir__V1__DatasetsRequest__ActionCase action_case;
+  union {
+    Sfmedir__V1__DatasetListing *list;
+    Sfmedir__V1__DatasetPlan *freeze;
+    Sfmedir__V1__DatasetReading *read;
+    char *discard;
+  };
+};
+#define SFMEDIR__V1__DATASETS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__datasets_request__descriptor) \
+    , NULL, SFMEDIR__V1__DATASETS_REQUEST__ACTION__NOT_SET, {0} }
 
 
 /*
@@ -1465,6 +1719,21 @@ void   sfmedir__v1__apart_counts__init
 /* Sfmedir__V1__ListSeriesRequest methods */
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message);
+/* Sfmedir__V1__QualityRequest methods */
+void   sfmedir__v1__quality_request__init
+                     (Sfmedir__V1__QualityRequest         *message);
+/* Sfmedir__V1__QualityCase methods */
+void   sfmedir__v1__quality_case__init
+                     (Sfmedir__V1__QualityCase         *message);
+/* Sfmedir__V1__QualityIssue methods */
+void   sfmedir__v1__quality_issue__init
+                     (Sfmedir__V1__QualityIssue         *message);
+/* Sfmedir__V1__QualityRow methods */
+void   sfmedir__v1__quality_row__init
+                     (Sfmedir__V1__QualityRow         *message);
+/* Sfmedir__V1__QualitySummary methods */
+void   sfmedir__v1__quality_summary__init
+                     (Sfmedir__V1__QualitySummary         *message);
 /* Sfmedir__V1__ListedItem methods */
 void   sfmedir__v1__listed_item__init
                      (Sfmedir__V1__ListedItem         *message);
@@ -1522,6 +1791,9 @@ void   sfmedir__v1__get_frame_request__init
 /* Sfmedir__V1__FrameReply methods */
 void   sfmedir__v1__frame_reply__init
                      (Sfmedir__V1__FrameReply         *message);
+/* Sfmedir__V1__KeptView methods */
+void   sfmedir__v1__kept_view__init
+                     (Sfmedir__V1__KeptView         *message);
 /* Sfmedir__V1__CaseListEntry methods */
 void   sfmedir__v1__case_list_entry__init
                      (Sfmedir__V1__CaseListEntry         *message);
@@ -1534,6 +1806,9 @@ void   sfmedir__v1__get_lists_request__init
 /* Sfmedir__V1__ChangeListRequest methods */
 void   sfmedir__v1__change_list_request__init
                      (Sfmedir__V1__ChangeListRequest         *message);
+/* Sfmedir__V1__DatasetsRequest methods */
+void   sfmedir__v1__datasets_request__init
+                     (Sfmedir__V1__DatasetsRequest         *message);
 /* Sfmedir__V1__SiteSetting methods */
 void   sfmedir__v1__site_setting__init
                      (Sfmedir__V1__SiteSetting         *message);
@@ -1560,6 +1835,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_case__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_issue__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_row__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__quality_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor;
@@ -1579,10 +1859,12 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__keep_query_header__descript
 extern const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__kept_view__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__datasets_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_setting__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_settings__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_health_reply__descriptor;

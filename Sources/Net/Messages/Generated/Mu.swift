@@ -386,6 +386,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var withApart: Bool = false
   public var withPriors: Bool = false
   public var levelsAgainst: [UInt8] = []
+  public var quality: QualityRequest?
 
   public init() {}
   public init(
@@ -394,7 +395,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
     pseudonymised: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
     withOmissions: Bool = false, withStudies: Bool = false, withApart: Bool = false,
-    withPriors: Bool = false, levelsAgainst: [UInt8] = []
+    withPriors: Bool = false, levelsAgainst: [UInt8] = [], quality: QualityRequest? = nil
   ) {
     self.filter = filter
     self.limit = limit
@@ -412,6 +413,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.withApart = withApart
     self.withPriors = withPriors
     self.levelsAgainst = levelsAgainst
+    self.quality = quality
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -432,6 +434,141 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&withApart, &c.with_apart)
     try a.copy(&withPriors, &c.with_priors)
     try a.copy(&levelsAgainst, &c.levels_against)
+    try a.copy(&quality, &c.quality)
+  }
+}
+
+public struct QualityRequest: WireMessage, Equatable {
+  public var key: String = ""
+  public var ids: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    key: String = "", ids: [[UInt8]] = []
+  ) {
+    self.key = key
+    self.ids = ids
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityRequest>) { sfmedir__v1__quality_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualityRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&key, &c.key)
+    try a.copy(&ids, &c.ids, &c.n_ids)
+  }
+}
+
+public struct QualityCase: WireMessage, Equatable {
+  public var seriesID: [UInt8] = []
+  public var patientID: [UInt8] = []
+  public var fileID: [UInt8] = []
+  public var frameNumber: UInt32 = 0
+  public var values: [String] = []
+
+  public init() {}
+  public init(
+    seriesID: [UInt8] = [], patientID: [UInt8] = [], fileID: [UInt8] = [], frameNumber: UInt32 = 0,
+    values: [String] = []
+  ) {
+    self.seriesID = seriesID
+    self.patientID = patientID
+    self.fileID = fileID
+    self.frameNumber = frameNumber
+    self.values = values
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityCase>) { sfmedir__v1__quality_case__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualityCase, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&seriesID, &c.series_id)
+    try a.copy(&patientID, &c.patient_id)
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&frameNumber, &c.frame_number)
+    try a.copy(&values, &c.values, &c.n_values)
+  }
+}
+
+public struct QualityIssue: WireMessage, Equatable {
+  public var kind: String = ""
+  public var scoreMillionths: UInt32 = 0
+  public var detail: String = ""
+  public var others: [QualityCase] = []
+
+  public init() {}
+  public init(
+    kind: String = "", scoreMillionths: UInt32 = 0, detail: String = "", others: [QualityCase] = []
+  ) {
+    self.kind = kind
+    self.scoreMillionths = scoreMillionths
+    self.detail = detail
+    self.others = others
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityIssue>) { sfmedir__v1__quality_issue__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualityIssue, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&kind, &c.kind)
+    try a.copy(&scoreMillionths, &c.score_millionths)
+    try a.copy(&detail, &c.detail)
+    try a.copy(&others, &c.others, &c.n_others)
+  }
+}
+
+public struct QualityRow: WireMessage, Equatable {
+  public var subject: QualityCase?
+  public var scoreMillionths: UInt32 = 0
+  public var issues: [QualityIssue] = []
+  public var suggested: String = ""
+  public var labelTarget: [UInt8] = []
+
+  public init() {}
+  public init(
+    subject: QualityCase? = nil, scoreMillionths: UInt32 = 0, issues: [QualityIssue] = [],
+    suggested: String = "", labelTarget: [UInt8] = []
+  ) {
+    self.subject = subject
+    self.scoreMillionths = scoreMillionths
+    self.issues = issues
+    self.suggested = suggested
+    self.labelTarget = labelTarget
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityRow>) { sfmedir__v1__quality_row__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualityRow, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&subject, &c.subject)
+    try a.copy(&scoreMillionths, &c.score_millionths)
+    try a.copy(&issues, &c.issues, &c.n_issues)
+    try a.copy(&suggested, &c.suggested)
+    try a.copy(&labelTarget, &c.label_target)
+  }
+}
+
+public struct QualitySummary: WireMessage, Equatable {
+  public var series: UInt64 = 0
+  public var unembedded: UInt64 = 0
+  public var compared: UInt64 = 0
+  public var agreeing: UInt64 = 0
+  public var values: [String] = []
+  public var keys: [String] = []
+
+  public init() {}
+  public init(
+    series: UInt64 = 0, unembedded: UInt64 = 0, compared: UInt64 = 0, agreeing: UInt64 = 0,
+    values: [String] = [], keys: [String] = []
+  ) {
+    self.series = series
+    self.unembedded = unembedded
+    self.compared = compared
+    self.agreeing = agreeing
+    self.values = values
+    self.keys = keys
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualitySummary>) { sfmedir__v1__quality_summary__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QualitySummary, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&series, &c.series)
+    try a.copy(&unembedded, &c.unembedded)
+    try a.copy(&compared, &c.compared)
+    try a.copy(&agreeing, &c.agreeing)
+    try a.copy(&values, &c.values, &c.n_values)
+    try a.copy(&keys, &c.keys, &c.n_keys)
   }
 }
 
@@ -484,13 +621,16 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public var coverage: AttributeCoverage?
   public var apart: [ApartSeries] = []
   public var apartCounts: ApartCounts?
+  public var quality: [QualityRow] = []
+  public var qualitySummary: QualitySummary?
 
   public init() {}
   public init(
     items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
     listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0,
     omissions: [Omission] = [], studies: [SeriesEntry] = [], coverage: AttributeCoverage? = nil,
-    apart: [ApartSeries] = [], apartCounts: ApartCounts? = nil
+    apart: [ApartSeries] = [], apartCounts: ApartCounts? = nil, quality: [QualityRow] = [],
+    qualitySummary: QualitySummary? = nil
   ) {
     self.items = items
     self.next = next
@@ -503,6 +643,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     self.coverage = coverage
     self.apart = apart
     self.apartCounts = apartCounts
+    self.quality = quality
+    self.qualitySummary = qualitySummary
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
@@ -518,6 +660,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     try a.copy(&coverage, &c.coverage)
     try a.copy(&apart, &c.apart, &c.n_apart)
     try a.copy(&apartCounts, &c.apart_counts)
+    try a.copy(&quality, &c.quality, &c.n_quality)
+    try a.copy(&qualitySummary, &c.quality_summary)
   }
 }
 
@@ -895,12 +1039,13 @@ public struct GetFileRequest: WireMessage, Equatable {
   public var recent: Bool = false
   public var pseudonymised: Bool = false
   public var purpose: Purpose = Purpose(rawValue: 0)
+  public var frozen: Bool = false
 
   public init() {}
   public init(
     fileID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
     uncompressed: Bool = false, recent: Bool = false, pseudonymised: Bool = false,
-    purpose: Purpose = Purpose(rawValue: 0)
+    purpose: Purpose = Purpose(rawValue: 0), frozen: Bool = false
   ) {
     self.fileID = fileID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
@@ -909,6 +1054,7 @@ public struct GetFileRequest: WireMessage, Equatable {
     self.recent = recent
     self.pseudonymised = pseudonymised
     self.purpose = purpose
+    self.frozen = frozen
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileRequest>) { sfmedir__v1__get_file_request__init(c) }
@@ -920,6 +1066,7 @@ public struct GetFileRequest: WireMessage, Equatable {
     try a.copy(&recent, &c.recent)
     try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&purpose, &c.purpose)
+    try a.copy(&frozen, &c.frozen)
   }
 }
 
@@ -1083,12 +1230,14 @@ public struct GetFrameRequest: WireMessage, Equatable {
   public var windowWidth: UInt64 = 0
   public var windowFunction: WindowFunction = WindowFunction(rawValue: 0)
   public var isRaw: Bool = false
+  public var purpose: Purpose = Purpose(rawValue: 0)
 
   public init() {}
   public init(
     picture: Picture? = nil, frameNumber: UInt32 = 0, side: UInt32 = 0, withValues: Bool = false,
     asPng: Bool = false, quality: UInt32 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0,
-    windowFunction: WindowFunction = WindowFunction(rawValue: 0), isRaw: Bool = false
+    windowFunction: WindowFunction = WindowFunction(rawValue: 0), isRaw: Bool = false,
+    purpose: Purpose = Purpose(rawValue: 0)
   ) {
     self.picture = picture
     self.frameNumber = frameNumber
@@ -1100,6 +1249,7 @@ public struct GetFrameRequest: WireMessage, Equatable {
     self.windowWidth = windowWidth
     self.windowFunction = windowFunction
     self.isRaw = isRaw
+    self.purpose = purpose
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFrameRequest>) { sfmedir__v1__get_frame_request__init(c) }
@@ -1130,6 +1280,7 @@ public struct GetFrameRequest: WireMessage, Equatable {
     try a.copy(&windowWidth, &c.window_width)
     try a.copy(&windowFunction, &c.window_function)
     try a.copy(&isRaw, &c.is_raw)
+    try a.copy(&purpose, &c.purpose)
   }
 }
 
@@ -1144,12 +1295,13 @@ public struct FrameReply: WireMessage, Equatable {
   public var frameNumber: UInt32 = 0
   public var frames: UInt32 = 0
   public var display: FrameDisplay?
+  public var isForResearch: Bool = false
 
   public init() {}
   public init(
     sizeBytes: UInt64 = 0, width: UInt32 = 0, height: UInt32 = 0, channels: UInt32 = 0,
     bits: UInt32 = 0, displayWidth: UInt32 = 0, displayHeight: UInt32 = 0, frameNumber: UInt32 = 0,
-    frames: UInt32 = 0, display: FrameDisplay? = nil
+    frames: UInt32 = 0, display: FrameDisplay? = nil, isForResearch: Bool = false
   ) {
     self.sizeBytes = sizeBytes
     self.width = width
@@ -1161,6 +1313,7 @@ public struct FrameReply: WireMessage, Equatable {
     self.frameNumber = frameNumber
     self.frames = frames
     self.display = display
+    self.isForResearch = isForResearch
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameReply>) { sfmedir__v1__frame_reply__init(c) }
@@ -1175,6 +1328,45 @@ public struct FrameReply: WireMessage, Equatable {
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&frames, &c.frames)
     try a.copy(&display, &c.display)
+    try a.copy(&isForResearch, &c.is_for_research)
+  }
+}
+
+public struct KeptView: WireMessage, Equatable {
+  public var windowCenter: UInt64 = 0
+  public var windowWidth: UInt64 = 0
+  public var isInverted: Bool = false
+  public var zoom: UInt64 = 0
+  public var x: UInt64 = 0
+  public var y: UInt64 = 0
+  public var tile: UInt32 = 0
+  public var boxes: [PictureRegion] = []
+
+  public init() {}
+  public init(
+    windowCenter: UInt64 = 0, windowWidth: UInt64 = 0, isInverted: Bool = false, zoom: UInt64 = 0,
+    x: UInt64 = 0, y: UInt64 = 0, tile: UInt32 = 0, boxes: [PictureRegion] = []
+  ) {
+    self.windowCenter = windowCenter
+    self.windowWidth = windowWidth
+    self.isInverted = isInverted
+    self.zoom = zoom
+    self.x = x
+    self.y = y
+    self.tile = tile
+    self.boxes = boxes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeptView>) { sfmedir__v1__kept_view__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeptView, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&windowCenter, &c.window_center)
+    try a.copy(&windowWidth, &c.window_width)
+    try a.copy(&isInverted, &c.is_inverted)
+    try a.copy(&zoom, &c.zoom)
+    try a.copy(&x, &c.x)
+    try a.copy(&y, &c.y)
+    try a.copy(&tile, &c.tile)
+    try a.copy(&boxes, &c.boxes, &c.n_boxes)
   }
 }
 
@@ -1183,15 +1375,18 @@ public struct CaseListEntry: WireMessage, Equatable {
   public var frameNumber: UInt32 = 0
   public var label: String = ""
   public var note: String = ""
+  public var view: KeptView?
 
   public init() {}
   public init(
-    fileID: [UInt8] = [], frameNumber: UInt32 = 0, label: String = "", note: String = ""
+    fileID: [UInt8] = [], frameNumber: UInt32 = 0, label: String = "", note: String = "",
+    view: KeptView? = nil
   ) {
     self.fileID = fileID
     self.frameNumber = frameNumber
     self.label = label
     self.note = note
+    self.view = view
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CaseListEntry>) { sfmedir__v1__case_list_entry__init(c) }
@@ -1200,6 +1395,7 @@ public struct CaseListEntry: WireMessage, Equatable {
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&label, &c.label)
     try a.copy(&note, &c.note)
+    try a.copy(&view, &c.view)
   }
 }
 
@@ -1260,11 +1456,13 @@ public struct ChangeListRequest: WireMessage, Equatable {
   public var remove: [[UInt8]] = []
   public var author: String = ""
   public var command: [UInt8] = []
+  public var order: [[UInt8]] = []
 
   public init() {}
   public init(
     listID: [UInt8] = [], create: Bool = false, deleteList: Bool = false, name: String = "",
-    put: [CaseListEntry] = [], remove: [[UInt8]] = [], author: String = "", command: [UInt8] = []
+    put: [CaseListEntry] = [], remove: [[UInt8]] = [], author: String = "", command: [UInt8] = [],
+    order: [[UInt8]] = []
   ) {
     self.listID = listID
     self.create = create
@@ -1274,6 +1472,7 @@ public struct ChangeListRequest: WireMessage, Equatable {
     self.remove = remove
     self.author = author
     self.command = command
+    self.order = order
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeListRequest>) { sfmedir__v1__change_list_request__init(c) }
@@ -1286,6 +1485,57 @@ public struct ChangeListRequest: WireMessage, Equatable {
     try a.copy(&remove, &c.remove, &c.n_remove)
     try a.copy(&author, &c.author)
     try a.copy(&command, &c.command)
+    try a.copy(&order, &c.order, &c.n_order)
+  }
+}
+
+public struct DatasetsRequest: WireMessage, Equatable {
+  public enum Action: Equatable, Sendable {
+    case list(DatasetListing)
+    case read(DatasetReading)
+    case freeze(DatasetPlan)
+    case discard(String)
+  }
+
+  public var action: Action?
+  public var filter: SeriesFilter?
+
+  public init() {}
+  public init(
+    action: Action? = nil, filter: SeriesFilter? = nil
+  ) {
+    self.action = action
+    self.filter = filter
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DatasetsRequest>) { sfmedir__v1__datasets_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DatasetsRequest, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch action {
+      case .list(let v):
+        c.action_case.rawValue = 1
+        c.list = v.wire(in: a)
+      case .read(let v):
+        c.action_case.rawValue = 2
+        c.read = v.wire(in: a)
+      case .freeze(let v):
+        c.action_case.rawValue = 3
+        c.freeze = v.wire(in: a)
+      case .discard(let v):
+        c.action_case.rawValue = 4
+        c.discard = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.action_case.rawValue {
+      case 1: action = .list(try .init(wire: c.list, in: a))
+      case 2: action = .read(try .init(wire: c.read, in: a))
+      case 3: action = .freeze(try .init(wire: c.freeze, in: a))
+      case 4: action = .discard(try .init(wire: c.discard, in: a))
+      default: break
+      }
+    }
+    try a.copy(&filter, &c.filter)
   }
 }
 
@@ -1362,6 +1612,8 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/ChangeList", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let findings = Method<FindingsRequest, FindingsReply>(
     "sfmedir.v1.ImageUser/Findings", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let datasets = Method<DatasetsRequest, DatasetsReply>(
+    "sfmedir.v1.ImageUser/Datasets", clientStreams: true, serverStreams: true, idempotency: .idempotent)
   public static let similar = Method<SimilarHeader, SimilarHeader>(
     "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let queryImages = Method<QueryImagesHeader, QueryReply>(

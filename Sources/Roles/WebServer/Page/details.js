@@ -96,7 +96,7 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
     h(
       "div.actions",
       button("Search from here", () => viewer.search(), { id: "from-here", className: "primary" }),
-      button("Save to a list", () => askToSave(viewer.slice), { id: "save" }),
+      button("Save to a list", () => askToSave(viewer), { id: "save" }),
       !onSteer && hasPriors && button("Compare with prior", compare, { id: "with-prior" }),
       !onSteer && !isHidden && mayKeep(found) && button("Keep mark", keep, { id: "keep-mark" }),
       found.own &&

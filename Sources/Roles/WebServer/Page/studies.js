@@ -12,6 +12,7 @@ import {
   studyDate,
 } from "/cases.js";
 import { button, h, joined, link, table } from "/dom.js";
+import { handOverButton } from "/handover.js";
 import { moveButton } from "/patients.js";
 import { doubtNote, visitLine } from "/visits.js";
 
@@ -131,6 +132,7 @@ export function timeline(studies, selection) {
         studyBox(study, selection),
         h("h2", heading),
         h("span.muted.gap", facts),
+        handOverButton(first),
         moveButton(first, heading),
         viewerButton(study),
       ),
