@@ -94,12 +94,10 @@ import Testing
     -> (millimetres: Double, isSure: Bool)
   {
     let pictures = (own + other).map(look)
-    return LevelMatcher(
-      own, other.map { $0 + 100 },
-      measures: [
-        { zip(pictures[$0], pictures[$1]).reduce(0) { $0 + ($1.0 - $1.1) * ($1.0 - $1.1) } }
-      ]
-    ).best()
+    func distance(_ one: Int, _ other: Int) -> Double {
+      zip(pictures[one], pictures[other]).map(-).reduce(0) { $0 + $1 * $1 }
+    }
+    return LevelMatcher(own, other.map { $0 + 100 }, measures: [(1, distance)]).best()
   }
 
   /// A picture in which each organ fades in and out within 60 mm.

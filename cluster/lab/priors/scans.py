@@ -125,7 +125,9 @@ def _stored(values: Array, affine: Array, modality: str) -> Volume:
     return Volume(values.clip(0, 4095), affine, modality)
 
 
-def rescanned(volume: Volume, chance: np.random.Generator, share: tuple[float, float] = (0, 1)) -> tuple[Volume, Array]:
+def rescanned(
+    volume: Volume, chance: np.random.Generator, share: tuple[float, float] = (0, 1)
+) -> tuple[Volume, Array]:
     """Returns a part of the volume as another visit would show it, and the map from it to the volume.
 
     The visit has another thickness, field of view, origin and noise. The patient is turned by up
@@ -173,7 +175,9 @@ def _sampled(volume: Volume, to_index: Array, count: int) -> Array:
                 for axis in range(3)
             )
             inside = (x >= 0) & (x < width) & (y >= 0) & (y < height)
-            found = volume.values[z.clip(0, slices - 1), y.clip(0, height - 1), x.clip(0, width - 1)]
+            found = volume.values[
+                z.clip(0, slices - 1), y.clip(0, height - 1), x.clip(0, width - 1)
+            ]
             values[number] += found * inside / 3
     return values
 

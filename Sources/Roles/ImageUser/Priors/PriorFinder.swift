@@ -27,7 +27,8 @@ final class PriorFinder {
       others.first { $0.file.seriesID == series.central?.seriesID } ?? ComparedSeries(series)
     return try await PriorRule.choose(for: current, among: others, at: view.access.user.site) {
       guard let other = patient?.numbers[$0.file.seriesID] else { return false }
-      return try await pictures(of: number).showsSame(as: pictures(of: other))
+      let both = try await [pictures(of: number), pictures(of: other)]
+      return try await compute { both[0].showsSame(as: both[1]) }
     }
   }
 
@@ -57,7 +58,7 @@ final class PriorFinder {
     let own = try await pictures(of: anchor.number)
     let theirs = try await pictures(of: number)
     let isOneKind = Set([current, other].map(\.file.metadata?.dicom?.modality)).count == 1
-    var match = own.level(in: theirs)
+    var match = try await compute { own.level(in: theirs) }
     match.isSure = match.isSure && isOneKind
     guard current.file.studyID == other.file.studyID, own.isParallel(to: theirs) else {
       return match

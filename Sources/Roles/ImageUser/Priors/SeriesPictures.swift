@@ -65,16 +65,14 @@ struct SeriesPictures: Sendable {
     }
     let sides = isEmbedded ? embedded : [stack, other.stack]
     let pictures = sides.joined().map(\.picture)
-    var measures: [(Int, Int) -> Double] = [
-      {
-        Double(
-          pictures[$0].descriptor.withoutContent.distance(
-            to: pictures[$1].descriptor.withoutContent))
-      }
+    // The content of a descriptor depends on the hash network, which knows diseases and no levels.
+    let descriptors = pictures.map(\.descriptor.withoutContent)
+    var measures: [LevelMatcher.Measure] = [
+      (isEmbedded ? 1 / 3 : 1, { Double(descriptors[$0].distance(to: descriptors[$1])) })
     ]
     if isEmbedded {
       let embeddings = pictures.compactMap(\.embedding)
-      measures.append { Double(embeddings[$0].distance(to: embeddings[$1])) }
+      measures.append((2 / 3, { Double(embeddings[$0].distance(to: embeddings[$1])) }))
     }
     let found = LevelMatcher(
       sides[0].map(\.millimetres), sides[1].map(\.millimetres), measures: measures
