@@ -44,7 +44,7 @@ class Volume:
     def centre(self, share: float) -> Array:
         """The middle of the slice at this share of the length."""
         slices, rows, columns = self.values.shape
-        return (self.affine @ [columns / 2, rows / 2, share * (slices - 1), 1])[:3]
+        return np.asarray(self.affine[:3] @ [columns / 2, rows / 2, share * (slices - 1), 1])
 
     def cut(self, start: float, end: float) -> "Volume":
         first, last = (round(share * len(self.values)) for share in (start, end))
@@ -74,8 +74,8 @@ def from_dicom(folder: Path) -> Volume:
     series: dict[str, list[pydicom.Dataset]] = {}
     for path in sorted(folder.iterdir()):
         if path.is_file() and path.suffix != ".md":
-            one = pydicom.dcmread(path, force=True)
-            series.setdefault(one.get("SeriesInstanceUID"), []).append(one)
+            file = pydicom.dcmread(path, force=True)
+            series.setdefault(file.get("SeriesInstanceUID"), []).append(file)
     slices = max(series.values(), key=len)
     right, down = np.array(slices[0].ImageOrientationPatient, float).reshape(2, 3)
     normal = np.cross(right, down)
@@ -128,7 +128,7 @@ def _stored(values: Array, affine: Array, modality: str) -> Volume:
 def rescanned(
     volume: Volume, chance: np.random.Generator, share: tuple[float, float] = (0, 1)
 ) -> tuple[Volume, Array]:
-    """Returns a part of the volume as another visit would show it, and the map from it to the volume.
+    """Returns a part of the volume as another visit would show it, and the map back.
 
     The visit has another thickness, field of view, origin and noise. The patient is turned by up
     to 6 degrees and tilted by up to 4, is up to 3 % longer, and lies prone or feet first in half

@@ -5,10 +5,10 @@ import re
 import httpx
 import numpy as np
 import pytest
-import sfmedir
 from playwright.sync_api import expect
 from pydicom import uid
 
+import sfmedir
 from cluster.lab.dicom.objects import attributes
 from cluster.lab.dicom.sites import Archive, Sites
 from cluster.lab.harness import wait_for

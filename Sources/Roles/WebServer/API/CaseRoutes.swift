@@ -118,6 +118,9 @@ struct CaseRoutes {
     }
     if case let levels = metadata.sliceLevels, levels.contains(where: { $0 != nil }) {
       file["levels"] = .array(levels.map { $0?.json ?? .null })
+    } else if metadata.frames > 1, metadata.frameSpacingMicrometres >= 100 {
+      // A smaller spacing has another unit than millimetres.
+      file["frame_spacing_millimetres"] = .number(Double(metadata.frameSpacingMicrometres) / 1000)
     }
     return file
   }

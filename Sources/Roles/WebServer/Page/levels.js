@@ -2,7 +2,7 @@
 
 /**
  * @typedef {{millimetres: number, normal: number[]}} Level
- * @typedef {{source: string, frame: number, place?: Level | null}} Slice
+ * @typedef {{source: string, frame: number, place?: Level | null, spacing?: number}} Slice
  */
 
 const LEAST_COSINE = 0.8;
@@ -65,7 +65,7 @@ export const shifted = (level, millimetres) => ({
 
 /**
  * Returns the slice of a result that is as far from its best match as the query's slice is from
- * the query. Series without positions are linked by their slice numbers.
+ * the query. Without positions, the spacing of the slices counts, or else their numbers.
  * @typedef {{stack: {slices: Slice[]}, index: number, foundIndex: number}} Scrolled
  * @param {Scrolled} from
  * @param {Scrolled} to
@@ -74,7 +74,20 @@ export function linkedIndex(from, to) {
   const here = from.stack.slices[from.index]?.place;
   const start = from.stack.slices[from.foundIndex]?.place;
   const other = to.stack.slices[to.foundIndex]?.place;
-  if (!here || !start || !other) return to.foundIndex + from.index - from.foundIndex;
+  if (!here || !start || !other) {
+    const ratio = spacingAt(from) / spacingAt(to) || 1;
+    return to.foundIndex + Math.round(ratio * (from.index - from.foundIndex));
+  }
   const level = shifted(other, here.millimetres - start.millimetres);
   return nearest(to.stack.slices, level, to.index)?.index ?? to.index;
+}
+
+/**
+ * The millimetres between the found slice and its neighbour, or NaN if they are not known.
+ * @param {Scrolled} viewer
+ */
+function spacingAt({ stack: { slices }, foundIndex }) {
+  const [one, next] = [slices[foundIndex], slices[foundIndex + 1] ?? slices[foundIndex - 1]];
+  const levels = [one, next].map((slice) => slice?.place?.millimetres ?? NaN);
+  return one?.spacing || Math.abs(levels[0] - levels[1]) || NaN;
 }

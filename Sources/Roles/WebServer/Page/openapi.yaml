@@ -218,6 +218,7 @@ paths:
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
                         middle_frame: {type: integer, description: "The central frame of an enhanced object, from 1."}
                         labels: {<<: *label_list, description: The file's own labels.}
+                        frame_spacing_millimetres: {type: number, description: "The distance between frames that have no `levels`, as in NIfTI."}
                         levels: &slice_levels
                           type: array
                           description: For each frame its distance from the patient's origin along its normal, which points to the left, back or head. Null without a position.

@@ -10,6 +10,7 @@ import { Viewer } from "./viewer.js";
  * @typedef {{id: string, file_id: string, study_id: string, patient_id: string, modality: string,
  *   date: string, own: boolean, slices: number, files: number, width: number, report: string,
  *   pseudonymised: boolean, study_description: string, labels: object, priors?: Prior[],
+ *   plane: string, patient: string, patient_name: string,
  *   no_prior?: {reason: string, detail: string} | null, open_doubt?: boolean}} Case
  * @typedef {{offset_millimetres: number, basis: string, sure: boolean}} Match
  * @typedef {{case: Case, files: import("./marks.js").File[], level?: Match | null}} Side

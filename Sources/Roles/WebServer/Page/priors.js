@@ -132,7 +132,7 @@ class Comparison {
       "div.bar",
       h("a.back", { href: back }, "← All studies"),
       h("b.prior-name", patient(current) || "Unknown patient"),
-      h("span.muted.gap", patientName(current) && /** @type {any} */ (current).patient),
+      h("span.muted.gap", patientName(current) && current.patient),
       this.adder,
       this.links,
       button("Find in prior", find, { id: "find-in-prior", title: "F" }),

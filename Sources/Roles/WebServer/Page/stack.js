@@ -129,12 +129,13 @@ export class Stack {
   // From the answer to GET /api/cases/ID.
   static ofCase({ files }) {
     // A file can claim any number of frames.
-    const all = files.flatMap(({ id, frames, frame_order: order, middle_frame: middle, levels }) =>
+    const all = files.flatMap(({ id, frames, frame_order: order, middle_frame: middle, ...more }) =>
       Array.from({ length: Math.min(frames, 10_000) }, (_, at) => ({
         source: `files/${id}`,
         frame: order?.[at] ?? at + 1,
         middle,
-        place: levels?.[order ? order[at] - 1 : at],
+        place: more.levels?.[order ? order[at] - 1 : at],
+        spacing: more.frame_spacing_millimetres,
       })),
     );
     return new Stack(all);
