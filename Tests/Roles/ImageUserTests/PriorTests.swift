@@ -79,10 +79,16 @@ import Testing
       try await store(fixture, patient: 1, year: 2024, part: "KNEE"),
       try await store(fixture, patient: 2, year: 2025),
     ]
-    try await user.watch.ask(user.master, fixture.options)
+    func fetchArrivals() async throws {
+      try await user.watch.ask(user.master, fixture.options)
+      await user.arrivals.fetch(unchangedSince: .now, at: user)
+    }
+    try await fetchArrivals()
+    for object in earlier {
+      await user.cache.remove(try #require(ObjectID(object.record.objectID)))
+    }
     try await store(fixture, patient: 1, year: 2026)
-    try await user.watch.ask(user.master, fixture.options)
-    await user.arrivals.fetch(unchangedSince: .now, at: user)
+    try await fetchArrivals()
     #expect(earlier.map { $0.fileIDs.count(where: user.cache.hasContent) } == [6, 0, 0])
   }
 }

@@ -269,16 +269,18 @@ def test_a_measurement_is_kept_and_found_in_a_prone_prior(lab, clinic, body, chr
 
 
 def test_a_query_and_its_result_scroll_by_millimetres(lab, chromium):
-    sites, body = Sites(lab), scans.phantom(2)
-    thin, coarse = study(body, "20260301", person()), study(thick(body, 5), "20260301", person("B"))
+    sites = Sites(lab)
+    thin = study(scans.phantom(2), "20260301", person())
+    coarse = study(thick(scans.phantom(3), 5), "20260301", person("B"))
     ids = sites.upload(thin + coarse)
     reader = Reader(lab, sites, chromium)
     reader.page.goto(f"{reader.home}#search?id={ids[75]}")
     expect(reader.page.locator(".slice")).to_have_text([SHOWN] * 2)
     reader.page.locator("#link-Scroll").click()
     before = reader.level(1, coarse)
-    reader.scroll(0, 10)
-    assert reader.level(1, coarse) - before == 20
+    direction = 1 if before < 150 else -1
+    reader.scroll(0, 10 * direction)
+    assert reader.level(1, coarse) - before == 20 * direction
 
 
 def test_a_pacs_gets_the_priors_that_it_lacks_under_the_right_patient(lab, body):

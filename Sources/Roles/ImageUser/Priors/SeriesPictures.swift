@@ -88,7 +88,10 @@ struct SeriesPictures: Sendable {
 
   /// Whether the pictures leave no doubt that another series shows the same part of the body.
   func showsSame(as other: Self) -> Bool {
-    if stack.count > 2, other.stack.count > 2 { return level(in: other).isSure }
+    // A short series has too few different slices for a sure level.
+    if [stack, other.stack].allSatisfy({ $0.count > 4 && Self.length(of: $0) > 50 }) {
+      return level(in: other).isSure
+    }
     return all.contains { one in
       other.all.contains {
         [.samePicture, .veryAlike].contains(

@@ -134,8 +134,10 @@ class Comparison {
       h("b.prior-name", patient(current) || "Unknown patient"),
       h("span.muted.gap", patientName(current) && current.patient),
       this.adder,
-      this.links,
-      button("Find in prior", find, { id: "find-in-prior", title: "F" }),
+      this.panes.all.length > 1 && [
+        this.links,
+        button("Find in prior", find, { id: "find-in-prior", title: "F" }),
+      ],
       mayKeep(current) && button("Keep mark", keep, { id: "keep-mark", title: "K" }),
       button("Copy link", () => copyLink(new URL(this.address(), location.href).href)),
       button("Keys", showKeys),
