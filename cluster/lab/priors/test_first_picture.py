@@ -10,7 +10,7 @@ from cluster.lab.bench.doors.sides import Orthanc
 from cluster.lab.dicom.objects import encoded
 from cluster.lab.dicom.ohif import serve_ohif
 from cluster.lab.dicom.sites import Sites
-from cluster.lab.harness import free_port, wait_for
+from cluster.lab.harness import free_port, run, wait_for
 from cluster.lab.priors import scans
 from cluster.lab.viewing.wan import Wan
 
@@ -54,6 +54,11 @@ def visit(volume, number, date):
     return scans.series(volume, StudyDate=date, BodyPartExamined="CHEST", **who)
 
 
+def cache_bytes(sites):
+    counted = run("du", "--bytes", "--summarize", sites.cluster.folder / "state/mu-1", check=False)
+    return int(counted.stdout.split()[0])
+
+
 def time_ohif(page, address, number):
     """The application has started, and lists the study."""
     page.goto(f"{address}?mrn=P{number}")
@@ -75,13 +80,14 @@ def test_a_prior_appears_in_half_of_the_time_of_ohif(lab, options, chromium):
     sites, orthanc = Sites(lab, mu="arrival_bytes = 0"), Orthanc(lab, free_port())
     for number in range(ROUNDS):
         prior = visit(volume, number, "20250301")
-        sites.upload(prior)
+        # A series that has lost a file is no arrival, although it was stored a moment ago.
+        sites.python.remove(sites.upload(prior)[0])
         for one in prior:
             orthanc.request("POST", "instances", body=encoded(one))
     # The priors are only in the clouds, and the daemon fetches arrivals from now on.
     settings = sites.cluster.folder / "config/mu-1.toml"
     settings.write_text(settings.read_text().replace("arrival_bytes = 0", ""))
-    assert not list(sites.cluster.folder.glob("**/cache/*/*"))
+    series_bytes = 2 * volume.values.size
     wan = Wan(lab, sites.cluster)
 
     # OHIF and Orthanc have two origins here.
@@ -98,18 +104,13 @@ def test_a_prior_appears_in_half_of_the_time_of_ohif(lab, options, chromium):
     wan.hospital.seconds = DELAY_SECONDS
     ours = []
     for number in range(ROUNDS):
+        cached = cache_bytes(sites)
+        assert cached < (2 * number + 0.5) * series_bytes, "the prior is in the cache too early"
         sites.upload(visit(volume, number, "20260301"))
-        seen = [0]
-
-        def traffic(seen=seen):
-            seen.append(wan.hospital.bytes)
-            return seen[-1] - seen[-2]
-
-        wait_for("the end of fetching", traffic, until=lambda new: new < 1 << 16, lasting=4)
+        enough = cached + 1.99 * series_bytes
+        wait_for("both series in the cache", lambda n=enough: cache_bytes(sites) > n, pause=1)
         patient = sites.api("GET", f"cases?patient=P{number}")["cases"][0]["patient_id"]
-        before = wan.hospital.bytes
         ours.append(time_page(page, link.split("#")[0], patient))
-        assert wan.hospital.bytes - before < 1 << 18, "the prior was not in the cache"
     sites.cluster.dev("down")
     address = serve_ohif(lab, ohif_settings(orthanc.root))
     # The first round loads the code of OHIF's viewer.

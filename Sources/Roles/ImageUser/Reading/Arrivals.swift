@@ -13,8 +13,6 @@ final class Arrivals: Sendable {
   private let budget: Locked<TokenBucket>
   /// The units that a second or third prior must leave in the budget.
   private let reserve: Int
-  /// The objects of priors that were fetched lately. Each embedding makes a series arrive again.
-  private let priors = Locked<[ObjectID: Instant]>([:])
   private let isEnabled: Bool
   private let news = Wakeup()
 
@@ -95,17 +93,18 @@ final class Arrivals: Sendable {
     for id in series.sorted() where !Task.isCancelled {
       wanted += ((try? await finder.numbers(ofPriorsOf: id)) ?? []).enumerated()
     }
-    priors.withLock { $0 = $0.filter { .now < $1 + .seconds(Self.refillSeconds) } }
     var fetched: Set<SeriesID> = []
     for (rank, number) in wanted.sorted(by: <) {
       let ids = (try? await index.objects(ofSeries: number)) ?? []
       for id in ids where !Task.isCancelled {
-        guard priors.withLock({ $0[id] == nil }) || !user.cache.folder.has(id),
+        // Each embedding makes a series arrive again, which must not drain the budget.
+        let listed = user.cache.known.withLock { $0.pages(of: id) }?.flatMap(\.record.files)
+        guard listed?.compactMap({ FileID($0.fileID) }).allSatisfy(user.cache.hasContent) != true,
           let object = try? await index.objects([id])[0],
-          let isFetched = try? await fetch(object, keeping: rank == 0 ? 0 : reserve, at: user)
+          (try? await fetch(object, keeping: rank == 0 ? 0 : reserve, at: user)) == true,
+          let series = SeriesID(object.common.seriesID)
         else { continue }
-        priors.withLock { $0[id] = .now }
-        if isFetched, let id = SeriesID(object.common.seriesID) { fetched.insert(id) }
+        fetched.insert(series)
       }
     }
     return fetched
@@ -146,9 +145,7 @@ final class Arrivals: Sendable {
     var sizeBytes: UInt64 = 0
     for record in try await access.reader.records(of: object.id) {
       var lacking = record
-      lacking.files.removeAll {
-        !object.isVisible($0.number) || FileID($0.fileID).map(user.cache.hasContent) != false
-      }
+      lacking.files.removeAll { FileID($0.fileID).map(user.cache.hasContent) != false }
       if lacking.files.isEmpty { continue }
       for file in try await user.listing.entries(of: lacking) {
         guard let id = FileID(file.fileID), let size = file.metadata?.fileBytes else { continue }
