@@ -349,11 +349,12 @@ export class Viewer {
     const centre = box && { x: box.x + box.width / 2, y: box.y + box.height / 2 };
     const pixel =
       picture && (this.pointer ?? centre) && this.viewport.valueAt(this.pointer ?? centre);
+    const hasWindow = picture && window && (picture.channels === 1 || chosen);
     const texts = {
       window: joined(
         picture?.tableOutput && !chosen
           ? "File's table"
-          : picture && window && `W ${rounded(window.width)} L ${rounded(window.center)}`,
+          : hasWindow && `W ${rounded(window.width)} L ${rounded(window.center)}`,
         scale !== 1 && `${Math.round(100 * scale)}%`,
       ),
       value: pixel
