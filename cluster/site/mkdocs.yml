@@ -71,6 +71,8 @@ nav:
       - docs/use/findings.md
       - docs/use/research.md
       - docs/use/datasets.md
+      - docs/use/volumes.md
+      - docs/use/quality.md
       - Clients/python/README.md
       - docs/use/dicomweb.md
       - docs/use/patients.md

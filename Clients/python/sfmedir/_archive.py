@@ -314,9 +314,10 @@ class Archive:
         return _series.fetch(self._http, self._id(id), stack=stack, allow_missing=allow_missing,
                              philips_precise=philips_precise)
 
-    def quality(self, cases: Named | None = None, key: str = "diagnosis", **filters: Any):
-        """A row for each series, the likeliest errors first: `issue` is label, copy, outlier, gap,
-        damaged or empty. `suggested` is the value of the label `key` that the pictures suggest."""
+    def quality(
+            self, cases: Named | None = None, key: str = "diagnosis", **filters: Any,
+    ) -> pd.DataFrame:
+        """Ranks all series by wrong values of the label `key`, copies, outliers and gaps."""
         ids = None if cases is None else self._ids(cases)
         return _quality.review(self._http, ids, as_query(self._filters(filters), key=key))
 

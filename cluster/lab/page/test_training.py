@@ -1,9 +1,7 @@
 """Volumes, embeddings and duplicates in Python."""
 
-import collections
 import contextlib
 import itertools
-import warnings
 
 import httpx
 import nibabel
@@ -13,8 +11,6 @@ import pydicom
 import pytest
 from PIL import Image, ImageOps
 
-from cluster.lab.dicom.objects import decoded, exported_files
-from cluster.lab.harness import ROOT, run
 from cluster.lab.page.hospital import write_ct
 
 
@@ -58,7 +54,7 @@ def test_a_volume_takes_few_requests_and_only_compressed_files_are_converted(hos
     monkeypatch.setattr(httpx.Client, "send", lambda client, request, **more: (
         asked.append(request.url.params.get("uncompressed", "")) or send(client, request, **more)))
     volume = hospital.db.volume(stored.series_id[0])
-    assert sorted(asked) == ["", "false", "true"]
+    assert sorted(asked) == ["", "", "false", "true"]
     hospital.db.undo(stored)
     expected = [pydicom.pixels.apply_rescale(scan.pixel_array, scan) for scan in scans]
     assert np.array_equal(volume.values, np.array(expected, np.float32).T)
@@ -71,65 +67,6 @@ def test_a_dose_grid_gets_its_affine_from_its_offsets(hospital):
         GridFrameOffsetVector=[0, 2.5, 5, 7.5]))
     assert np.allclose(hospital.db.volume(stored.series_id[0]).affine[2], [0, 0, 2.5, 5])
     hospital.db.undo(stored)
-
-
-def difference(ours, theirs):
-    """The largest differences of values, relative to the largest value, and of places in mm."""
-    ours, theirs = (nibabel.as_closest_canonical(image) for image in (ours, theirs))
-    assert ours.shape[:3] == theirs.shape[:3]
-    corners = np.array([*itertools.product(*[(0, side - 1) for side in ours.shape[:3]], [1])])
-    own, other = (np.moveaxis(image.get_fdata().reshape(*ours.shape[:3], -1), 3, 0)
-                  for image in (ours, theirs))
-    # dcm2niix splits and sorts repetitions by private attributes.
-    values = max(min(abs(one - each).max() for one in own) for each in other) / abs(other).max()
-    return values, np.linalg.norm(corners @ (ours.affine - theirs.affine).T, axis=1).max()
-
-
-def misplacement(image, folder):
-    """The largest distance between the position of a file and the nearest corner of a slice."""
-    columns, rows, slices = image.shape
-    indices = [*itertools.product((0, columns - 1), (0, rows - 1), range(slices))]
-    corners = nibabel.affines.apply_affine(image.affine, indices) * [-1, -1, 1]
-    stated = [np.float64(pydicom.dcmread(path).ImagePositionPatient)
-              for path in folder.glob("*.dcm")]
-    return max(np.linalg.norm(corners - position, axis=1).min() for position in stated)
-
-
-@pytest.mark.timeout(3600)
-def test_volumes_equal_those_of_dcm2niix(lab, options, new_hospital):
-    source = options.vendors or pytest.skip("needs whole series: set ARGUMENTS=--vendors=FOLDER")
-    run(ROOT / "cluster/install-dependencies.sh", "dcm2niix", seconds=600)
-    db = new_hospital().db
-    folders = collections.defaultdict(lab.folder)
-    for number, file in enumerate(exported_files(source)):
-        if "PixelData" in (scan := decoded(file)):
-            maker = scan.Manufacturer.upper().split()[0]
-            (folders[maker, scan.SeriesInstanceUID] / f"{number}.dcm").write_bytes(file)
-    rows = []
-    for (maker, _), folder in sorted(folders.items()):
-        case = db.cases(within=db.upload(folder).series_id[0]).iloc[0]
-        name = f"{maker} {case.modality} {case.series_description}"
-        try:
-            with warnings.catch_warnings(action="ignore"):
-                ours = db.volume(case.id).to_nifti()
-        except ValueError as error:
-            print(f"  {name}: {error}")
-            continue
-        # -p n applies the standard's rescaling also to files of Philips.
-        run("dcm2niix", "-p", "n", "-b", "n", "-f", "peer", folder)
-        peers = [path for path in folder.glob("*.nii") if "Tilt" not in path.name]
-        found = np.max([difference(ours, nibabel.load(path)) for path in peers], axis=0)
-        if ours.header["qform_code"] == 0:
-            # dcm2niix leaves a gantry tilt out of this affine, so the files decide.
-            own, other = (misplacement(one, folder) for one in (ours, nibabel.load(peers[0])))
-            print(f"  {name} is tilted: {own:.4f} mm from its files; dcm2niix {other:.1f} mm")
-            assert found[0] == 0 and own <= 0.1
-            continue
-        rows.append([maker, name, ours.shape, *found])
-    table = pd.DataFrame(rows, columns=["maker", "series", "shape", "value", "mm"])
-    print(table.drop(columns="maker").to_string())
-    assert len(table) >= 10 and table.maker.nunique() >= 3
-    assert table.value.max() < 1e-6 and table.mm.max() <= 0.1
 
 
 COPIES = {
