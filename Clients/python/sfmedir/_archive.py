@@ -23,6 +23,7 @@ from sfmedir._findings import Findings
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
+from sfmedir._priors import Priors
 from sfmedir._review import Review
 from sfmedir._tables import Cases, case_table, content_of, feature_table, label_rows, read_manifest
 from sfmedir._upload import COLUMNS, Upload, digest
@@ -74,6 +75,7 @@ class Archive:
     def __init__(self, connection: Connection):
         self._http = connection
         self.patients = Patients(connection)
+        self.priors = Priors(connection, self._id, self._table)
         self.review = Review(connection)
         self.findings = Findings(connection)
         self.person: dict[str, Any] = connection.retrying(
@@ -358,7 +360,7 @@ class Archive:
     def pixels(self, id: str, frame: int | None = None) -> np.ndarray:
         """The values of a frame, for CT in HU: float32, [rows][columns] or [rows][columns][3]."""
         path = f"files/{self._id(id)}/values"
-        response = self._http.request("GET", path, params=as_query({}, frame=frame))
+        response = self._http.request("GET", path, params=as_query({}, frame=frame, raw=True))
         about = json.loads(response.headers["Frame"])
         if max(about["display_width"], about["display_height"]) > 4096:
             warnings.warn("this frame may be scaled down; export the file instead", stacklevel=2)

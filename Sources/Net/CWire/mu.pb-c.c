@@ -223,6 +223,12 @@ void   sfmedir__v1__frame_reply__init
   static const Sfmedir__V1__FrameReply init_value = SFMEDIR__V1__FRAME_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__kept_view__init
+                     (Sfmedir__V1__KeptView         *message)
+{
+  static const Sfmedir__V1__KeptView init_value = SFMEDIR__V1__KEPT_VIEW__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__case_list_entry__init
                      (Sfmedir__V1__CaseListEntry         *message)
 {
@@ -1046,7 +1052,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[12] =
 {
   {
     "central",
@@ -1168,6 +1174,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "priors",
+    100,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, priors),
+    &sfmedir__v1__prior_choice__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "level",
+    101,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, level),
+    &sfmedir__v1__level_match__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
@@ -1178,14 +1208,17 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   8,   /* field[8] = features */
   1,   /* field[1] = files */
   4,   /* field[4] = labels */
+  11,   /* field[11] = level */
+  10,   /* field[10] = priors */
   7,   /* field[7] = searched_literally */
   3,   /* field[3] = slices */
 };
-static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 45, 9 },
-  { 0, 10 }
+  { 100, 10 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -1195,10 +1228,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  10,
+  12,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
-  2,  sfmedir__v1__series_entry__number_ranges,
+  3,  sfmedir__v1__series_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1330,7 +1363,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[17] =
 {
   {
     "filter",
@@ -1501,6 +1534,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "with_priors",
+    100,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_priors),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "levels_against",
+    101,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, levels_against),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "quality",
     120,
     PROTOBUF_C_LABEL_NONE,
@@ -1517,25 +1574,28 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   4,   /* field[4] = after */
   0,   /* field[0] = filter */
   6,   /* field[6] = ids */
+  15,   /* field[15] = levels_against */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = purpose */
-  14,   /* field[14] = quality */
+  16,   /* field[16] = quality */
   7,   /* field[7] = recent */
   13,   /* field[13] = with_apart */
   5,   /* field[5] = with_counts */
   8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
   11,   /* field[11] = with_omissions */
+  14,   /* field[14] = with_priors */
   12,   /* field[12] = with_studies */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 45, 13 },
-  { 120, 14 },
-  { 0, 15 }
+  { 100, 14 },
+  { 120, 16 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1545,10 +1605,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  15,
+  17,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
-  3,  sfmedir__v1__list_series_request__number_ranges,
+  4,  sfmedir__v1__list_series_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3829,7 +3889,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_query__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[12] =
 {
   {
     "id",
@@ -3939,22 +3999,63 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "window_function",
+    105,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, window_function),
+    &sfmedir__v1__window_function__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_raw",
+    106,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, is_raw),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "purpose",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, purpose),
+    &sfmedir__v1__purpose__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_frame_request__field_indices_by_name[] = {
   5,   /* field[5] = as_png */
   2,   /* field[2] = frame_number */
   0,   /* field[0] = id */
+  10,   /* field[10] = is_raw */
+  11,   /* field[11] = purpose */
   6,   /* field[6] = quality */
   1,   /* field[1] = query_id */
   3,   /* field[3] = side */
   7,   /* field[7] = window_center */
+  9,   /* field[9] = window_function */
   8,   /* field[8] = window_width */
   4,   /* field[4] = with_values */
 };
-static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 105, 9 },
+  { 110, 11 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
 {
@@ -3964,14 +4065,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
   "Sfmedir__V1__GetFrameRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFrameRequest),
-  9,
+  12,
   sfmedir__v1__get_frame_request__field_descriptors,
   sfmedir__v1__get_frame_request__field_indices_by_name,
-  1,  sfmedir__v1__get_frame_request__number_ranges,
+  3,  sfmedir__v1__get_frame_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_frame_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptors[11] =
 {
   {
     "size_bytes",
@@ -4093,6 +4194,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_for_research",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, is_for_research),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__frame_reply__field_indices_by_name[] = {
   4,   /* field[4] = bits */
@@ -4103,13 +4216,15 @@ static const unsigned sfmedir__v1__frame_reply__field_indices_by_name[] = {
   7,   /* field[7] = frame_number */
   8,   /* field[8] = frames */
   2,   /* field[2] = height */
+  10,   /* field[10] = is_for_research */
   0,   /* field[0] = size_bytes */
   1,   /* field[1] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__frame_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__frame_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 110, 10 },
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor =
 {
@@ -4119,14 +4234,143 @@ const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor =
   "Sfmedir__V1__FrameReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FrameReply),
-  10,
+  11,
   sfmedir__v1__frame_reply__field_descriptors,
   sfmedir__v1__frame_reply__field_indices_by_name,
-  1,  sfmedir__v1__frame_reply__number_ranges,
+  2,  sfmedir__v1__frame_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__frame_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__kept_view__field_descriptors[8] =
+{
+  {
+    "window_center",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, window_center),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_width",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, window_width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_inverted",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, is_inverted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "zoom",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, zoom),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "x",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, x),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "y",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, y),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "tile",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptView, tile),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "boxes",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptView, n_boxes),
+    offsetof(Sfmedir__V1__KeptView, boxes),
+    &sfmedir__v1__picture_region__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__kept_view__field_indices_by_name[] = {
+  7,   /* field[7] = boxes */
+  2,   /* field[2] = is_inverted */
+  6,   /* field[6] = tile */
+  0,   /* field[0] = window_center */
+  1,   /* field[1] = window_width */
+  4,   /* field[4] = x */
+  5,   /* field[5] = y */
+  3,   /* field[3] = zoom */
+};
+static const ProtobufCIntRange sfmedir__v1__kept_view__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__kept_view__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptView",
+  "KeptView",
+  "Sfmedir__V1__KeptView",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeptView),
+  8,
+  sfmedir__v1__kept_view__field_descriptors,
+  sfmedir__v1__kept_view__field_indices_by_name,
+  1,  sfmedir__v1__kept_view__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__kept_view__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descriptors[5] =
 {
   {
     "file_id",
@@ -4176,17 +4420,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "view",
+    110,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseListEntry, view),
+    &sfmedir__v1__kept_view__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__case_list_entry__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
   1,   /* field[1] = frame_number */
   2,   /* field[2] = label */
   3,   /* field[3] = note */
+  4,   /* field[4] = view */
 };
-static const ProtobufCIntRange sfmedir__v1__case_list_entry__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__case_list_entry__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 110, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor =
 {
@@ -4196,10 +4454,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor =
   "Sfmedir__V1__CaseListEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CaseListEntry),
-  4,
+  5,
   sfmedir__v1__case_list_entry__field_descriptors,
   sfmedir__v1__case_list_entry__field_indices_by_name,
-  1,  sfmedir__v1__case_list_entry__number_ranges,
+  2,  sfmedir__v1__case_list_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__case_list_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4344,7 +4602,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_lists_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[9] =
 {
   {
     "list_id",
@@ -4442,6 +4700,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "order",
+    110,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ChangeListRequest, n_order),
+    offsetof(Sfmedir__V1__ChangeListRequest, order),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] = {
   6,   /* field[6] = author */
@@ -4450,13 +4720,15 @@ static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] 
   2,   /* field[2] = delete_list */
   0,   /* field[0] = list_id */
   3,   /* field[3] = name */
+  8,   /* field[8] = order */
   4,   /* field[4] = put */
   5,   /* field[5] = remove */
 };
-static const ProtobufCIntRange sfmedir__v1__change_list_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__change_list_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 110, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
 {
@@ -4466,10 +4738,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
   "Sfmedir__V1__ChangeListRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ChangeListRequest),
-  8,
+  9,
   sfmedir__v1__change_list_request__field_descriptors,
   sfmedir__v1__change_list_request__field_indices_by_name,
-  1,  sfmedir__v1__change_list_request__number_ranges,
+  2,  sfmedir__v1__change_list_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__change_list_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

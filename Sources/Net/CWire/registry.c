@@ -21,6 +21,7 @@
 #include "gate.pb-c.h"
 #include "versions.pb-c.h"
 #include "findings.pb-c.h"
+#include "priors.pb-c.h"
 #include "mo.pb-c.h"
 #include "mu.pb-c.h"
 #include "pacs.pb-c.h"
@@ -37,6 +38,11 @@ static const sfm_registered_message messages[] = {
   {"common", &sfmedir__v1__searchable_picture__descriptor},
   {"common", &sfmedir__v1__recoded_object__descriptor},
   {"common", &sfmedir__v1__frame_display__descriptor},
+  {"common", &sfmedir__v1__frame_padding__descriptor},
+  {"common", &sfmedir__v1__frame_shutter__descriptor},
+  {"common", &sfmedir__v1__shutter_outline__descriptor},
+  {"common", &sfmedir__v1__frame_layout__descriptor},
+  {"common", &sfmedir__v1__frame_region__descriptor},
   {"common", &sfmedir__v1__slave_entry__descriptor},
   {"common", &sfmedir__v1__completion_request__descriptor},
   {"common", &sfmedir__v1__completion_reply__descriptor},
@@ -276,6 +282,9 @@ static const sfm_registered_message messages[] = {
   {"findings", &sfmedir__v1__finding_groups__descriptor},
   {"findings", &sfmedir__v1__findings_request__descriptor},
   {"findings", &sfmedir__v1__findings_reply__descriptor},
+  {"priors", &sfmedir__v1__prior__descriptor},
+  {"priors", &sfmedir__v1__prior_choice__descriptor},
+  {"priors", &sfmedir__v1__level_match__descriptor},
   {"mo", &sfmedir__v1__dicom_attributes__descriptor},
   {"mo", &sfmedir__v1__attribute_values__descriptor},
   {"mo", &sfmedir__v1__derived_attributes__descriptor},
@@ -372,6 +381,7 @@ static const sfm_registered_message messages[] = {
   {"mu", &sfmedir__v1__kept_query__descriptor},
   {"mu", &sfmedir__v1__get_frame_request__descriptor},
   {"mu", &sfmedir__v1__frame_reply__descriptor},
+  {"mu", &sfmedir__v1__kept_view__descriptor},
   {"mu", &sfmedir__v1__case_list_entry__descriptor},
   {"mu", &sfmedir__v1__case_list__descriptor},
   {"mu", &sfmedir__v1__get_lists_request__descriptor},
@@ -397,9 +407,11 @@ static const sfm_registered_message messages[] = {
   {"web", &sfmedir__v1__identity_provider__descriptor},
   {"web", &sfmedir__v1__service_account__descriptor},
   {"web", &sfmedir__v1__admit_request__descriptor},
+  {"web", &sfmedir__v1__study_link__descriptor},
   {"web", &sfmedir__v1__web_login__descriptor},
   {"web", &sfmedir__v1__web_state__descriptor},
   {"web", &sfmedir__v1__person_logins__descriptor},
+  {"web", &sfmedir__v1__open_study_link__descriptor},
   {"web", &sfmedir__v1__web_status_reply__descriptor},
   {"web", &sfmedir__v1__end_logins_request__descriptor},
   {"web", &sfmedir__v1__end_logins_reply__descriptor},

@@ -15,14 +15,16 @@ struct FrameService {
   private static let usualThumbnail: UInt32 = 256
   private static let jpegQuality = 82
 
-  func serve(_ call: ServerCall<GetFrameRequest, FrameReply>) async throws {
-    let request = try await call.receiveMessage()
+  func serve(_ request: GetFrameRequest, _ call: ServerCall<GetFrameRequest, FrameReply>)
+    async throws
+  {
     let context = call.context
     guard Self.sides.contains(request.side) else {
       throw RPCError(
         .invalidArgument, "the side must be \(Self.sides.lowerBound) to \(Self.sides.upperBound)")
     }
     let frame: Frame
+    var isForResearch = false
     switch request.picture {
     case .queryID(let id):
       frame = try await user.withKeptQuery(id, context) { file in
@@ -32,11 +34,19 @@ struct FrameService {
       }
     case .id(let id):
       let use: CaseAccess.Use = Self.isThumbnail(request) ? .glance : .viewer
-      frame = try await stored(id, request, CaseAccess(user: user, context: context, use: use))
+      let access = CaseAccess(user: user, context: context, purpose: request.purpose, use: use)
+      // A wider id would need the researchers' index, which a reader's call does not keep current.
+      guard request.purpose != .research || Subject(id)?.level == .file else {
+        throw RPCError(.invalidArgument, "a frame for research needs the id of a file")
+      }
+      frame = try await stored(id, request, access)
+      isForResearch = access.purpose == .research
     case nil: throw RPCError(.invalidArgument, "name an id or a kept query")
     }
     defer { frame.memory?.leave() }
-    try await call.send(frame.header)
+    var header = frame.header
+    header.isForResearch = isForResearch
+    try await call.send(header)
     try await call.send(bulk: frame.bytes)
   }
 
@@ -49,8 +59,7 @@ struct FrameService {
     !request.withValues && request.windowWidth == 0 && request.side <= largestThumbnail
   }
 
-  /// Renders a frame of a stored file, or takes its thumbnail from the cache. Refuses withheld
-  /// patients.
+  /// Renders a frame of a stored file, or takes its thumbnail from the cache.
   private func stored(_ subject: [UInt8], _ request: GetFrameRequest, _ access: CaseAccess)
     async throws -> Frame
   {
@@ -61,10 +70,10 @@ struct FrameService {
     let cache = user.cache
 
     func name(in object: ObjectID) -> CacheFolder.Name {
-      .init(
-        object: object, file: id,
-        part:
-          "\(request.frameNumber)-\(request.side)-\(request.asPng ? "png" : "\(request.quality)")")
+      let look = request.isRaw ? "raw" : "shown"
+      let format = request.asPng ? "png" : "\(request.quality)"
+      return .init(
+        object: object, file: id, part: "\(request.frameNumber)-\(request.side)-\(format)-\(look)")
     }
     if isThumbnail, let object = cache.folder.object(of: id), cache.folder.has(name(in: object)),
       case let file = try await access.fetch(id, withContent: false),
@@ -85,7 +94,7 @@ struct FrameService {
         }
         return try await user.readers.read(frames, job, for: context.caller)
       }
-      guard isThumbnail else { return frame }
+      guard isThumbnail, !file.permit.isOnlyForCare else { return frame }
       await cache.write(
         [.init(name: name(in: file.view.id), key: file.description.cacheKey, bytes: frame.encoded)],
         askedAt: access.firstRevision)
@@ -98,11 +107,7 @@ struct FrameService {
   ) async throws -> Frame {
     let place = try await user.decoding.enter(for: context.caller)
     defer { place.leave() }
-    let reading = try await read(
-      ReadJob(
-        request.frameNumber == 0 ? .middle : .listed,
-        frames: request.frameNumber == 0 ? [] : [request.frameNumber - 1],
-        previewSide: Int(request.side), withValues: request.withValues || request.windowWidth != 0))
+    let reading = try await read(ReadJob(request))
     if request.frameNumber > reading.frameCount, reading.frameCount > 0 {
       throw RPCError(.noSuchFrame, "the file has no frame \(request.frameNumber)")
     }
@@ -113,7 +118,7 @@ struct FrameService {
       sizeBytes: 4 * image.samples.count, for: context.caller)
     place.leave()
     let bytes = try await compute {
-      guard request.withValues else { return Self.file(of: image, reading.display, request) }
+      guard request.withValues else { return Self.file(of: image, request) }
       return image.bitsPerSample == 8
         ? image.eightBitSamples : image.samples.withUnsafeBytes { [UInt8]($0) }
     }
@@ -126,23 +131,7 @@ struct FrameService {
     return Frame(header: header, bytes: bytes, memory: memory)
   }
 
-  private static func file(
-    of picture: ShownImage, _ display: FrameDisplay, _ request: GetFrameRequest
-  ) -> [UInt8] {
-    var image = picture
-    if request.windowWidth != 0, image.channels == 1 {
-      let slope = Double(bitPattern: display.slope)
-      let intercept = Double(bitPattern: display.intercept)
-      let center = Double(bitPattern: request.windowCenter)
-      let width = Double(bitPattern: request.windowWidth)
-      let samples = image.samples.map { sample in
-        let share = (Double(sample) * slope + intercept - center) / width + 0.5
-        let level = UInt16(share > 0 ? min(share, 1) * 255 + 0.5 : 0)
-        return display.inverted ? 255 - level : level
-      }
-      image = ShownImage(
-        width: image.width, height: image.height, channels: 1, bitsPerSample: 8, samples: samples)
-    }
+  private static func file(of image: ShownImage, _ request: GetFrameRequest) -> [UInt8] {
     guard request.asPng else {
       let quality = request.quality == 0 ? jpegQuality : min(100, Int(request.quality))
       return JpegEncoder.encode(image, quality: quality)
@@ -155,7 +144,6 @@ struct FrameService {
         width: image.width, height: image.height, bitsPerSample: 8,
         samples: image.eightBitSamples.map(UInt16.init)))
   }
-
 }
 
 private struct Frame: Sendable {

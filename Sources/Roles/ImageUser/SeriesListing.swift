@@ -15,6 +15,7 @@ struct SeriesListing {
   private let request: ListSeriesRequest
   private let view: CatalogueView
   private var index: CatalogueIndex { view.index }
+  private let priors: PriorFinder
   private var reply = ListSeriesReply()
   private var replyBytes = 0
   /// The listed series by their numbers, and their patients and studies.
@@ -39,6 +40,7 @@ struct SeriesListing {
     self.call = call
     self.request = request
     self.view = view
+    priors = PriorFinder(view)
     quality = request.quality.map { QualityReview(key: $0.key) }
   }
 
@@ -53,6 +55,7 @@ struct SeriesListing {
     guard site == nil || !request.withFeatures && request.quality == nil else {
       throw RPCError(.permissionDenied, "embeddings need the role reader or researcher")
     }
+    try request.checkPriors(at: user)
     let subjects = try CatalogueView.subjects(request.ids) + QualityReview.subjects(of: request)
     let memory = try await QualityReview.reserveMemory(for: request, at: user, call.context)
     defer { memory?.leave() }
@@ -225,6 +228,10 @@ struct SeriesListing {
       return call.context.audit(files: [central.fileID])
     }
     if request.withFeatures { entry.features = try await features(ofSeries: number, leaving) }
+    if request.withPriors { entry.priors = try await priors.choice(for: entry, number: number) }
+    if let id = SeriesID(request.levelsAgainst) {
+      entry.level = try await priors.level(of: entry, number: number, against: id)
+    }
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central, permit)
     guard request.withFiles else { return }
     let found = contents.files

@@ -19,10 +19,12 @@ import { dataset, datasets } from "/datasets.js";
 import { addAttributes } from "/filters.js";
 import { findings } from "/findings.js";
 import { followDrops } from "/drop.js";
+import { links } from "/handover.js";
 import { announceAlarms, health, hideAlarms } from "/health.js";
 import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
 import { countDoubts, patients } from "/patients.js";
+import { priors } from "/priors.js";
 import { quality } from "/quality.js";
 import { countReview } from "/review-parts.js";
 import { review } from "/review.js";
@@ -38,12 +40,14 @@ const VIEWS = new Map(
     study: subject,
     search,
     case: single,
+    priors,
     lists,
     list,
     patients,
     quality,
     review,
     tokens,
+    links,
     health,
     findings,
     datasets,

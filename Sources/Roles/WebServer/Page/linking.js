@@ -1,5 +1,6 @@
 // Lets the viewers of a query and a result follow each other.
 import { button, h } from "/dom.js";
+import { linkedIndex } from "/levels.js";
 
 // The reader's choice outlasts a search.
 const linked = new Set(["Window"]);
@@ -12,15 +13,17 @@ const COPIES = {
     to.viewport.setWindow(from.hounsfieldWindow);
   },
   Zoom: ({ viewport: { scale, x, y } }, to) => Object.assign(to.viewport, { scale, x, y }).draw(),
-  Scroll: (from, to) => to.go(to.foundIndex + from.index - from.foundIndex),
+  Scroll: (from, to) => to.go(linkedIndex(from, to)),
 };
 
 export class Linking {
   // `onWindow()` runs after each change of a window.
   constructor(query, result, onWindow) {
     Object.assign(this, { query, result, onWindow });
-    query.onChange = (what) => this.follow(what, query, result);
-    result.onChange = (what) => this.follow(what, result, query);
+    for (const what of Object.keys(COPIES)) {
+      query.on(what, () => this.follow(what, query, result));
+      result.on(what, () => this.follow(what, result, query));
+    }
     this.element = h(
       "div.group.linking",
       { role: "group", "aria-label": "Link both pictures" },

@@ -56,18 +56,26 @@ x-shared:
      *patient, *uid, *within, *searchable,
      {name: pseudonymised, in: query, schema: {type: boolean},
       description: "The form for researchers. The field `Left-Out-Files` counts the files without it."},
+     {name: media, in: query, schema: {type: boolean},
+      description: "For one person: DICOM files with a DICOMDIR, and index.html with pictures and reports. At most 40,000 files."},
+     {name: pages, in: query, schema: {type: boolean},
+      description: "With `list`: teaching pages without names. The fields `Left-Out-Cases` and `Left-Out-Notes` count what stays."},
+     {name: notes, in: query, schema: {type: boolean},
+      description: "With `pages`: you have checked that the titles and notes name nobody."},
      {name: list, in: query, schema: *id,
       description: The cases of this list. It excludes the filters.}]
   id: &path_id {name: id, in: path, required: true, schema: *id,
                 description: "The id of a patient, a study, a series or a file. Below /api/lists, the id of a list."}
   short_id: &path_short_id
     {name: id, in: path, required: true, schema: &short_id {type: string, pattern: "^[0-9a-f]{16}$"},
-     description: "The id of the kept query or of the token, from the answer that made it."}
+     description: "The id of the kept query, the token or the link, from the answer that made it."}
   frame: &frame {name: frame, in: query, schema: {type: integer, minimum: 1, maximum: 1000000},
                  description: "The frame of the file, from 1. Default: the middle one."}
   size: &size {name: size, in: query, schema: {type: integer, minimum: 16, maximum: 4096},
                description: "The longest side in pixels. Default: 256 for previews, 4096 for values."}
   window: &window {name: window, in: query, schema: {type: string}, description: "center,width. Default: that of the file."}
+  raw: &raw {name: raw, in: query, schema: {type: boolean},
+             description: "Values: those before the file's VOI table. A preview: without the shutter, and not with `window`."}
   file: &file {application/octet-stream: {schema: {type: string, format: binary}}}
   command: &command
     {name: command, in: query, schema: {type: string, pattern: "^a[0-9a-f]{31}$"},
@@ -93,7 +101,9 @@ x-shared:
         and `display_height` are the full size with square pixels. `frame`, `frames` and
         `frame_milliseconds` describe the file. `right` and `down` are directions in the patient.
         `width_millimetres` and `height_millimetres` are 0 if they are unknown; `magnified` marks a projection.
-        Values also have `slope`, `intercept`, `unit`, `window_center`, `window_width` and `inverted`.
+        `spacing` says where they hold. An ultrasound picture has `regions`, and a mosaic `mosaic`.
+        Values also have `slope`, `intercept`, `unit`, `window_center`, `window_width`, `window_function`, `inverted`
+        and `table`, and may have `padding` and `shutter`. docs/reference/pictures.md describes them.
   preview: &preview
     <<: *problems
     "200": {description: The picture., headers: *frame_header,
@@ -103,6 +113,7 @@ x-shared:
     "200":
       description: |
         Unsigned samples, row by row, little endian. value = sample * slope + intercept.
+        If `table` is true, the values have passed the file's VOI table; `raw` gives those before it.
 
         If Accept names `application/vnd.sfmedir.planes` and Accept-Encoding names `zstd`, the answer may be
         compressed, and may have that type. It then has the lower bytes of all 16-bit numbers, and then their upper
@@ -116,6 +127,7 @@ x-shared:
       description: |
         patient/study/series/file, and manifest.csv with a row for each file. A file that cannot be
         fetched has only a row, with its problem. If a server fails, the connection breaks.
+        With `media` or `pages` there is no manifest, and it also breaks if a file cannot be fetched.
       content: {application/zip: {schema: {type: string, format: binary}}}
   done: &done {<<: *problems, "204": {description: Done.}}
 
@@ -133,6 +145,7 @@ paths:
          {name: apart, in: query, schema: {type: boolean},
           description: "Whether the first page of a search by words has `apart`. By default as `counts`."},
          {name: features, in: query, schema: {type: boolean}, description: "Add what searches compare. The limit is then 50."},
+         {name: priors, in: query, schema: {type: boolean}, description: "Add `priors` to each case. Not for researchers."},
          {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
           description: The `next` of the previous page.}]
       responses:
@@ -192,7 +205,7 @@ paths:
                     description: For a researcher, the files of the series that are not listed, by their cause.
                     items: {type: object, required: [cause, files], properties: {cause: {type: string}, files: {type: integer}}}
                   labels: {<<: *label_list, description: "The labels of patient, study and series, with their levels."}
-                  files:
+                  files: &case_files
                     type: array
                     items:
                       type: object
@@ -205,6 +218,55 @@ paths:
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
                         middle_frame: {type: integer, description: "The central frame of an enhanced object, from 1."}
                         labels: {<<: *label_list, description: The file's own labels.}
+                        levels: &slice_levels
+                          type: array
+                          description: For each frame its distance from the patient's origin along its normal, which points to the left, back or head. Null without a position.
+                          items:
+                            type: [object, "null"]
+                            properties: {millimetres: {type: number}, normal: {type: array, items: {type: number}}}
+  /api/cases/{id}/priors:
+    get:
+      operationId: getPriors
+      summary: A case beside the earlier series of the same person that fit it; not for researchers
+      description: A study, or the latest study of a patient, stands for its largest series that has a prior.
+      parameters:
+        [*path_id,
+         {name: with, in: query, schema: {type: array, maxItems: 3, items: *id},
+          description: "Series to compare instead of the priors. Those of another person are refused."},
+         {name: frame, in: query, schema: {type: integer, minimum: 1, maximum: 1000000},
+          description: "The frame of the case's `file_id` whose level is looked up. By default the middle one."}]
+      responses:
+        <<: *problems
+        "200":
+          description: If nothing fits, `compared` is empty, and the case's `no_prior` says why.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [case, files, compared]
+                properties:
+                  case: *case
+                  files: *case_files
+                  compared:
+                    type: array
+                    description: The priors, the best one first.
+                    items:
+                      type: object
+                      required: [case, files, level]
+                      properties:
+                        case: *case
+                        files: *case_files
+                        level:
+                          type: [object, "null"]
+                          description: Null if the series have no parallel slices with positions.
+                          required: [offset_millimetres, basis, sure]
+                          properties:
+                            offset_millimetres: {type: number, description: "Add it to a level of the case to get the same place here."}
+                            basis: {enum: [positions, embeddings, descriptors], description: "What the offset was found by."}
+                            sure: {type: boolean, description: "If false, the offset may be far off."}
+                            file_id: {<<: *id, description: "The slice at the level of the case's `file_id`."}
+                            frame: {type: integer, description: "The frame of that slice, from 1."}
+                            distance_millimetres: {type: number, description: "How far that slice is from the level. It is large if the series ends before it."}
   /api/cases/{id}/history:
     get:
       operationId: getHistory
@@ -330,10 +392,10 @@ paths:
           content: {application/json: {schema: {type: object, required: [id], properties: {id: *short_id}}}}
   /api/queries/{id}/preview:
     get: {operationId: getQueryPreview, summary: A frame of a kept query as JPEG,
-          parameters: [*path_short_id, *frame, *size, *window], responses: *preview}
+          parameters: [*path_short_id, *frame, *size, *window, *raw], responses: *preview}
   /api/queries/{id}/values:
     get: {operationId: getQueryValues, summary: The values of a frame of a kept query,
-          parameters: [*path_short_id, *frame, *size], responses: *values}
+          parameters: [*path_short_id, *frame, *size, *raw], responses: *values}
   /api/files:
     get:
       operationId: getFiles
@@ -410,9 +472,9 @@ paths:
       parameters: [*path_id, {name: uncompressed, in: query, schema: {type: boolean}, description: Decompress the pixels of DICOM. The file then has Explicit or Implicit VR Little Endian.}]
       responses: {<<: *problems, "200": {description: The file., content: *file}}
   /api/files/{id}/preview:
-    get: {operationId: getPreview, summary: A frame as JPEG, parameters: [*path_id, *frame, *size, *window], responses: *preview}
+    get: {operationId: getPreview, summary: A frame as JPEG, parameters: [*path_id, *frame, *size, *window, *raw], responses: *preview}
   /api/files/{id}/values:
-    get: {operationId: getValues, summary: The values of a frame, parameters: [*path_id, *frame, *size], responses: *values}
+    get: {operationId: getValues, summary: The values of a frame, parameters: [*path_id, *frame, *size, *raw], responses: *values}
   /api/digests:
     post:
       operationId: checkDigests
@@ -449,7 +511,7 @@ paths:
           description: The files to try as the query, counted from 0, the best one first. `series` has all slices around that one, in anatomical order.
           content:
             application/json:
-              schema: {type: object, required: [files, series], properties: {files: &indices {type: array, items: {type: integer}}, series: *indices}}
+              schema: {type: object, required: [files, series], properties: {files: &indices {type: array, items: {type: integer}}, series: *indices, levels: {<<: *slice_levels, description: The level of each file of `series`.}}}
   /api/volumes:
     post:
       operationId: planVolumes
@@ -962,7 +1024,8 @@ paths:
         <<: *problems
         "201":
           description: The path of the link, and the number and the ids of the files without a pseudonymised form.
-          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts, left_out_causes: *texts}}}}
+          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}, left_out_ids: *texts, left_out_causes: *texts,
+                    left_out_cases: {type: integer}, left_out_notes: {type: integer}}}}}
   /api/cases/{id}/viewer:
     post:
       operationId: makeViewerLink
@@ -1072,6 +1135,8 @@ paths:
               properties:
                 name: {type: string, maxLength: 200}
                 remove: {type: array, maxItems: 1000, items: *id}
+                order: {type: array, maxItems: 1000, items: *id,
+                        description: "Files of the list. Their entries take this order, in the places that they have."}
                 put:
                   type: array
                   maxItems: 1000
@@ -1085,6 +1150,19 @@ paths:
                       frame: {type: integer, minimum: 0, maximum: 1000000, description: "From 1. 0: the middle one."}
                       label: {type: string, maxLength: 200}
                       note: {type: string, maxLength: 4000}
+                      view: &view
+                        type: [object, "null"]
+                        description: How the frame is shown. Without it, an entry keeps its view unless its frame changes. An empty one removes it.
+                        additionalProperties: false
+                        properties:
+                          window: {type: [array, "null"], minItems: 2, maxItems: 2, items: {type: number}, description: "Centre and width; null for the file's."}
+                          inverted: {type: boolean}
+                          zoom: {type: number, minimum: 0.1, maximum: 100, description: 1 fits the picture.}
+                          x: {type: number, minimum: -100, maximum: 100, description: "The move to the right, as a share of the picture's width."}
+                          "y": {type: number, minimum: -100, maximum: 100, description: "The move down, as a share of its height."}
+                          tile: {type: integer, minimum: 0, maximum: 1023, description: "The tile of a mosaic, from 0."}
+                          boxes: {type: array, maxItems: 32, description: "Each is x, y, width and height in displayed pixels.",
+                                  items: {type: array, minItems: 4, maxItems: 4, items: {type: integer, minimum: 0}}}
       responses: {<<: *problems, "200": *a_list}
     delete: {operationId: deleteList, summary: Delete your list, responses: *done}
   /api/datasets:
@@ -1152,6 +1230,38 @@ paths:
             A line of JSON for each case, as `sfmedir dataset cases --json` prints it. The last line is the set, with
             the type `dataset`; without it the answer has broken off. Fetch the files from /api/files with `frozen`.
           content: {application/x-ndjson: {schema: {type: string}}}
+  /api/links:
+    get:
+      operationId: getLinks
+      summary: Your links to studies, the latest first
+      responses:
+        <<: *problems
+        "200":
+          description: Without their addresses and codes.
+          content:
+            application/json:
+              schema: {type: object, required: [allowed, links],
+                       properties: {allowed: {type: boolean}, links: {type: array, items: &link {$ref: "#/components/schemas/Link"}}}}
+    post:
+      operationId: makeLink
+      summary: Make a link that opens one study of your site for one recipient; an officer must have allowed links
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [id, recipient]
+              additionalProperties: false
+              properties:
+                id: {<<: *id, description: The id of the study.}
+                recipient: {type: string, minLength: 1, maxLength: 200, description: "Who gets the link. The audit keeps it."}
+                days: {type: integer, minimum: 1, maximum: 30, default: 7}
+      responses:
+        <<: *problems
+        "201": {description: The only answer with the address and the code. Pass them on separately., content: {application/json: {schema: *link}}}
+  /api/links/{id}:
+    delete: {operationId: revokeLink, summary: Revoke your link, parameters: [*path_short_id], responses: *done}
   /api/tokens:
     get:
       operationId: getTokens
@@ -1212,6 +1322,7 @@ paths:
                 required: [name, title, site, roles, ends_at]
                 properties: {name: {type: string, description: As in the audit.}, title: {type: string},
                              viewer: {type: boolean, description: The site has an OHIF.},
+                             links: {type: boolean, description: The site allows links to studies.},
                              attributes: {type: array, items: {type: object},
                                           description: "The searchable attributes: name, title, is_text and for_researchers."},
                              stand_ins: {type: array, items: {type: string},
@@ -1290,6 +1401,24 @@ components:
         bytes: {type: integer, description: "The size of all files of the series."}
         labels: *label_values
         report: {type: string, description: Not in results and lists.}
+        priors:
+          type: array
+          description: If requested, up to three earlier series of the same person that fit, the best one first.
+          items:
+            type: object
+            required: [id, study_id, date, differences]
+            properties:
+              id: *id
+              study_id: *id
+              date: {type: string, description: YYYY-MM-DD}
+              differences: {type: array, items: {type: string}, description: 'Such as "without contrast".'}
+        no_prior:
+          type: [object, "null"]
+          description: Why `priors` is empty.
+          properties:
+            reason: {enum: [first_study, nothing_fits, no_scan, no_date, undecided, other_site]}
+            detail: {type: string}
+        open_doubt: {type: boolean, description: "With `priors`: staff have yet to decide which studies are of this person."}
         clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
         verdicts: {type: array, items: {enum: [affirmed, suspected, denied, unknown]}, description: One for each of `clauses`.}
         reason: {enum: [suspected, unknown, related], description: "Only in `apart`: why the case is no match."}
@@ -1475,7 +1604,14 @@ components:
           items:
             type: object
             required: [case, frame, label, note]
-            properties: {case: *case, frame: {type: integer}, label: {type: string}, note: {type: string}}
+            properties: {case: *case, frame: {type: integer}, label: {type: string}, note: {type: string}, view: *view}
+    Link:
+      type: object
+      required: [id, study_id, recipient, created_at, ends_at, wrong_codes, locked]
+      properties: {id: *short_id, study_id: *id, recipient: {type: string}, created_at: *time, ends_at: *time,
+                   wrong_codes: {type: integer}, locked: {type: boolean, description: It has had ten wrong codes.},
+                   case: {anyOf: [*case, {type: "null"}], description: "In the list: a series of the study, or null if the link opens nothing."},
+                   url: {type: string}, code: {type: string}}
     Dataset:
       type: object
       description: The keys from `cases` on are the card. They describe the cases that are left.
