@@ -86,7 +86,10 @@ public struct HeadSums: Sendable {
   /// Computes the weights of a head from these sums, by a ridge regression from the centred
   /// embeddings to one output for each class. Returns nil if the sums cover no picture, or are so
   /// inconsistent that the regression has no solution.
-  public func solve() -> HeadWeights? {
+  public func solve() -> HeadWeights? { solve(ridge: Self.ridge) }
+
+  /// - Parameter ridge: the penalty, relative to the variance within a class.
+  func solve(ridge: Double) -> HeadWeights? {
     let size = Self.size
     let count = count
     guard count >= 1 else { return nil }
@@ -95,7 +98,7 @@ public struct HeadSums: Sendable {
     var scatter = products
     var weights = sums
     // The errors form a random matrix, whose eigenvalues reach 2 sqrt(768) times their size.
-    let penalty = max(Self.ridge * variance, 4 * Double(size).squareRoot() * error)
+    let penalty = max(ridge * variance, 4 * Double(size).squareRoot() * error)
     for row in 0..<size {
       for column in 0...row { scatter[row * size + column] -= count * mean[row] * mean[column] }
       scatter[row * size + row] += penalty
