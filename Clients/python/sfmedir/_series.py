@@ -22,6 +22,7 @@ from sfmedir._http import Connection, Error
 
 Json = dict[str, Any]
 LPS_TO_RAS = np.array([-1.0, -1, 1])
+ADVICE = " With allow_missing=True you get what is there."
 PIXEL_DATA = b"\xe0\x7f\x10\x00"
 # The series header of Siemens has about 100 kB in each file, and no geometry.
 SIEMENS_PROTOCOL = re.compile(rb"\x29\x00\x20[\x10-\xff](?:OB\0\0|UN\0\0)?(....)(?=SV10)", re.S)
@@ -42,9 +43,13 @@ def fetch(http: Connection, id: str, **options: Any) -> _volume.Volume:
         for file in about["files"]
         if "damage" in file
     ]
+    damaged += [
+        f"{one['files']} of the series' pictures cannot be given to researchers: {one['cause']}"
+        for one in about.get("left_out", [])
+    ]
     files = [file for file in about["files"] if file["frames"] and "damage" not in file]
     if damaged and not (files and options.get("allow_missing")):
-        raise IncompleteSeries(_sentence(damaged))
+        raise IncompleteSeries(_sentence(damaged) + ADVICE * bool(files))
     if about["case"]["format"] == "nifti" and files:
         if options.get("stack"):
             raise ValueError("a NIfTI file has only the stack 0")
@@ -53,12 +58,8 @@ def fetch(http: Connection, id: str, **options: Any) -> _volume.Volume:
         return volume
     if about["case"]["format"] != "dicom" or not files:
         raise ValueError(f"{id} has no slices of DICOM or NIfTI; read a picture with pixels()")
-    withheld = [
-        f"{one['files']} of the series' files may be slices, but are left out: {one['cause']}"
-        for one in about.get("left_out", [])
-    ]
     contents = _originals.uncompressed(http, files)
-    return load(http, contents, files, remarks=damaged + withheld, **options)
+    return load(http, contents, files, remarks=damaged, **options)
 
 
 def load(
@@ -86,8 +87,8 @@ def load(
         if number != stack
     ]
     if chosen["faults"] and not (allow_missing and chosen["volumes"]):
-        advice = " With allow_missing=True you get the rest." if chosen["volumes"] else ""
-        raise IncompleteSeries(_sentence(chosen["faults"] + remarks) + advice)
+        text = _sentence(chosen["faults"] + remarks)
+        raise IncompleteSeries(text + ADVICE * bool(chosen["volumes"]))
     if chosen["colour"]:
         values, facts = _colours(chosen, parts, plan["files"])
     else:
@@ -185,7 +186,7 @@ class _File:
 
 def _plan(http: Connection, files: list[_File]) -> Json:
     body = []
-    for file, content in zip(files, _contents(files)):
+    for file, content in zip(files, _contents(files), strict=True):
         header = file.header()
         line = json.dumps({"name": file.name, "bytes": len(header), "content": content})
         body += [line.encode(), b"\n", header]
@@ -208,7 +209,7 @@ def _contents(files: list[_File]) -> list[int]:
         numbers.setdefault(
             sample if counts[sample] == 1 else hashlib.sha256(file.pixels).digest(), len(numbers)
         )
-        for file, sample in zip(files, samples)
+        for file, sample in zip(files, samples, strict=True)
     ]
 
 
@@ -223,8 +224,8 @@ def _values(
     values = np.empty((len(volumes), len(volumes[0]["slices"]), rows, columns), np.float32)
     uses = collections.Counter(source[0] for one in volumes for source in one["slices"])
     facts = []
-    for volume, planes in zip(volumes, values):
-        for (file, frame, left, top, number), plane in zip(volume["slices"], planes):
+    for volume, planes in zip(volumes, values, strict=True):
+        for (file, frame, left, top, number), plane in zip(volume["slices"], planes, strict=True):
             stored = files[file].frames(forms[file])[frame, top : top + rows, left : left + columns]
             scale = forms[file]["scales"][number]
             _scale(stored, scale["pieces"], plane)
@@ -244,7 +245,7 @@ def _colours(
     """Returns the red, the green and the blue of each volume as three volumes, with their facts."""
     columns, rows, volumes = stack["columns"], stack["rows"], stack["volumes"]
     values = np.empty((len(volumes), 3, len(volumes[0]["slices"]), rows, columns), np.float32)
-    for volume, channels in zip(volumes, values):
+    for volume, channels in zip(volumes, values, strict=True):
         for at, (file, frame, left, top, _) in enumerate(volume["slices"]):
             stored = files[file].frames(forms[file], channels=3)[frame]
             channels[:, at] = np.moveaxis(stored[top : top + rows, left : left + columns], 2, 0)

@@ -42,6 +42,8 @@ public final class ImageUser: Sendable {
   let listings: AdmissionGate
   /// Lets one data set be frozen at a time, because its cases are in memory meanwhile.
   let freezing = AdmissionGate(name: "data sets", places: 1, bytes: 1, queueLimit: 8)
+  /// Limits the reviews of quality, each of which takes a processor and up to a few 100 MB.
+  let reviews = AdmissionGate(name: "reviews of quality", places: 1, bytes: 1, queueLimit: 16)
   let index: IndexKeeper
   /// The main view's index, which knows the objections, if this is the view for researchers;
   /// otherwise nil.

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Catalogue
 import Messages
 import RPC
@@ -18,10 +19,22 @@ struct ResearchGaps {
     user = access.user
   }
 
-  /// Returns how many more files a series has than the researcher's listing.
-  func files(ofSeries id: [UInt8], beyond listed: Int) async throws -> UInt64 {
-    let all = try await series(in: main, SeriesFilter(consented: true), of: [id])[id] ?? 0
-    return all - min(all, UInt64(listed))
+  /// Returns how many more files a series has than the researcher's listing. A volume may lack
+  /// slices if some of them are pictures.
+  func files(ofSeries id: [UInt8], besides listed: [FileEntry]) async throws -> (
+    pictures: UInt64, others: UInt64
+  ) {
+    let all = try await series(in: main, SeriesFilter(consented: true), of: [id])[id]
+    guard let all, all.files > listed.count else { return (0, 0) }
+    func isPicture(_ file: FileEntry) -> Bool {
+      file.metadata.map { $0.width > 0 || !$0.defect.isEmpty } ?? true
+    }
+    let index = await main.snapshot.index
+    let objects = try await index.objects(index.objects(ofSeries: all.number)).compactMap { $0 }
+    let others = objects.filter { !isPicture($0.common) }.reduce(0) { $0 + $1.visibleFiles }
+    let absent = all.files - UInt64(listed.count)
+    let absentOthers = min(absent, UInt64(clamping: others - listed.count { !isPicture($0) }))
+    return (absent - absentOthers, absentOthers)
   }
 
   /// Returns the number of files in the requested series of which a researcher sees nothing. It is
@@ -37,12 +50,12 @@ struct ResearchGaps {
     let all = try await series(in: main, filter, of: ids)
     filter.consented = false
     let known = try await series(in: user.index, filter, of: ids)
-    return all.filter { known[$0.key] == nil }.values.reduce(0, +)
+    return all.filter { known[$0.key] == nil }.values.reduce(0) { $0 + $1.files }
   }
 
-  /// Returns the number of files in each own series that matches.
+  /// Returns the number in the index, and the number of files, of each own series that matches.
   private func series(in keeper: IndexKeeper, _ filter: SeriesFilter, of ids: [[UInt8]])
-    async throws -> [[UInt8]: UInt64]
+    async throws -> [[UInt8]: (number: UInt32, files: UInt64)]
   {
     let index = await keeper.current(timeout: user.limits.catchUpTimeout).index
     var condition = try Condition(filter, askedAt: user.site, isPseudonymised: keeper !== main)
@@ -52,12 +65,12 @@ struct ResearchGaps {
       if subjects.isEmpty { return [:] }
       condition = try await index.narrowed(condition, to: subjects)
     }
-    var files: [[UInt8]: UInt64] = [:]
+    var files: [[UInt8]: (number: UInt32, files: UInt64)] = [:]
     var position: Int64 = 0
     while true {
       let limit = CatalogueView.pageRows
       let rows = try await index.series(meeting: condition, after: position, limit: limit)
-      for row in rows { files[row.entry.central?.seriesID ?? []] = row.entry.files }
+      for row in rows { files[row.entry.central?.seriesID ?? []] = (row.number, row.entry.files) }
       guard rows.count == limit, let last = rows.last else { return files }
       position = last.position
     }

@@ -57,8 +57,8 @@ struct SeriesListing {
     }
     try request.checkPriors(at: user)
     let subjects = try CatalogueView.subjects(request.ids) + QualityReview.subjects(of: request)
-    let memory = try await QualityReview.reserveMemory(for: request, at: user, call.context)
-    defer { memory?.leave() }
+    let pass = request.quality == nil ? nil : try await user.reviews.enter(for: call.context.caller)
+    defer { pass?.leave() }
     func access(_ purpose: Purpose) -> CaseAccess {
       CaseAccess(
         user: user, context: call.context, purpose: purpose,
@@ -150,7 +150,7 @@ struct SeriesListing {
 
   private mutating func addQuality() async throws {
     guard let review = quality.take() else { return }
-    let (rows, summary) = await blocking { review.result() }
+    let (rows, summary) = try await review.result()
     for row in rows {
       try await makeRoom(forBytes: row.encodedByteCount)
       reply.quality.append(row)
@@ -214,7 +214,8 @@ struct SeriesListing {
       }
       return try await omit(central, files: entry.files, because: error)
     }
-    if numbers.insert(number).inserted { files += entry.files }
+    let isNew = numbers.insert(number).inserted
+    if isNew { files += entry.files }
     if let patient = PatientID(central.patientID) { patients.insert(patient) }
     if let study = StudyID(central.studyID) { studies.insert(study) }
     if isAboutFiles {
@@ -223,6 +224,7 @@ struct SeriesListing {
     var entry = entry
     let leaving = contents.leaving
     if quality != nil {
+      guard isNew else { return }
       let series = try await QualityReview.Series(entry, number: number, leaving, in: view)
       try quality?.add(series)
       return call.context.audit(files: [central.fileID])
@@ -273,7 +275,9 @@ struct SeriesListing {
     }
     if let gaps = ResearchGaps(for: view.access) {
       let id = series.central?.seriesID ?? []
-      return try await omitWithoutForm(gaps.files(ofSeries: id, beyond: all.count), of: id)
+      let absent = try await gaps.files(ofSeries: id, besides: all.map(\.entry))
+      try await omitWithoutForm(absent.pictures, of: id, cause: Omission.picturesWithoutForm)
+      return try await omitWithoutForm(absent.others, of: id)
     }
     guard all.count < series.files else { return }
     let seen = Set(all.map(\.entry.fileID))
@@ -307,10 +311,11 @@ struct SeriesListing {
 
   private var isAboutFiles: Bool { request.isAboutFiles }
 
-  /// Tells a researcher how many files have no pseudonymised form, and nothing else about them.
-  private mutating func omitWithoutForm(_ files: UInt64, of series: [UInt8] = []) async throws {
+  /// Tells a researcher how many files have no pseudonymised form.
+  private mutating func omitWithoutForm(
+    _ files: UInt64, of series: [UInt8] = [], cause: String = Omission.filesWithoutForm
+  ) async throws {
     guard files > 0 else { return }
-    let cause = "the files have no pseudonymised form, such as reports and volumes"
     try await add(Omission(reason: .notPseudonymised, cause: cause, seriesID: series, files: files))
   }
 

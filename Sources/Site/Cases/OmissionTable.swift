@@ -78,3 +78,12 @@ extension OmissionReason {
     }
   }
 }
+
+extension Omission {
+  /// The cause that a researcher gets for files without pictures, and for whole series.
+  package static let filesWithoutForm =
+    "the files have no pseudonymised form, such as reports and volumes"
+  /// The cause that a researcher gets for the absent pictures of a listed series.
+  package static let picturesWithoutForm =
+    "the files have no pseudonymised form, such as damaged pictures"
+}

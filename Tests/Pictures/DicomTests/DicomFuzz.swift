@@ -6,6 +6,8 @@ enum DicomFuzz {
   static func accepts(_ file: [UInt8]) -> Bool {
     _ = DicomObject.recognizes(file)
     _ = try? DicomObject(prefix: file).summary
+    let planned = try? VolumeFile(DicomObject(prefix: file), index: 0, name: "a", content: 0)
+    if let planned, planned.slices.count <= 256 { _ = VolumePlan([planned]) }
     locateFrames(in: file)
     _ = Remainder.apply(file, to: original)
     if (try? HL7Result.read(file))?.isEmpty == false { return true }

@@ -138,13 +138,43 @@ import Testing
     #expect(found.size == [2, 2] && found.positions.isEmpty && found.problem.contains("mosaic"))
   }
 
-  @Test func aRealWorldMappingAppliesUnlessThereIsARescale() {
+  @Test func aRealWorldMappingThatTheRescaleOverrulesIsNamed() throws {
     var mapping = DataSet()
     mapping.set(DicomTag(0x0040, 0x9225, .fd), bytes: [0, 0, 0, 0, 0, 0, 0xD0, 0x3F])
-    var set = slice(at: 0, 1, [DicomTag(0x0028, 0x1053, .ds): "1"])
-    set.set(DicomTag(0x0040, 0x9096, .sq), items: [mapping])
-    #expect(ValueScale(of: set, frame: 0).pieces.map(\.slope) == [0.25])
-    set.set(DicomTag(0x0028, 0x1053, .ds), "3")
-    #expect(ValueScale(of: set, frame: 0).pieces.map(\.slope) == [3])
+    for (slope, remarks) in [("1", 0), ("0.25", 0), ("3", 1)] {
+      var set = slice(at: 0, 1, [DicomTag(0x0028, 0x1053, .ds): slope])
+      set.set(DicomTag(0x0040, 0x9096, .sq), items: [mapping])
+      #expect(try plan([set])[0].remarks.count == remarks)
+    }
+  }
+
+  @Test(arguments: 1...4) func aSliceIsMissedAmongInterleavedNumbers(lost: Int) throws {
+    var sets = [1, 4, 2, 5, 3, 6].enumerated().map { slice(at: 2 * Double($0), $1) }
+    sets.remove(at: lost)
+    #expect(try plan(sets)[0].faults.count == 1)
+  }
+
+  @Test func numbersInNoOrderAreAFaultUnlessTriggerTimesOrderACine() throws {
+    let numbers = [1, 2, 6, 4, 5, 3]
+    func sets(_ times: [Int]) -> [DataSet] {
+      (0..<6).map {
+        slice(at: 2 * Double($0 / 3), numbers[$0], [DicomTag(0x0018, 0x1060, .ds): "\(times[$0])"])
+      }
+    }
+    #expect(try plan(sets([0, 0, 0, 0, 0, 0]))[0].faults[0].contains("follow no order"))
+    let cine = try plan(sets([0, 33, 66, 1, 35, 69]))[0]
+    #expect(cine.faults.isEmpty && files(cine) == [[0, 3], [1, 4], [2, 5]])
+  }
+
+  @Test func countsRevealALostEndAndALostVolume() throws {
+    let pet = stack(5, [.modality: "PT"]).map { slice in
+      var set = slice
+      set.set(DicomTag(0x0054, 0x0081, .us), 6)
+      return set
+    }
+    #expect(try plan(pet)[0].faults[0].hasPrefix("the files state 6 slices, but there are 5"))
+    #expect(
+      try plan([1, 4, 10].flatMap { stack(3, first: $0) })[0].faults
+        == ["a whole volume is missing between instance number 4 and 10"])
   }
 }

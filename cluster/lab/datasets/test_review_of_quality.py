@@ -3,10 +3,10 @@
 import numpy as np
 import pandas as pd
 import pytest
-import sfmedir
 from PIL import Image
 from playwright.sync_api import expect
 
+import sfmedir
 from cluster.lab.datasets.test_volumes import stack
 from cluster.lab.dicom.objects import encoded
 from cluster.lab.harness import wait_for
@@ -48,6 +48,8 @@ def test_copies_gaps_and_damage_are_listed_for_readers_and_researchers(lab, new_
     assert {table.id[1], *table.other_ids[1]} == set(ids[:2])
     assert [table.id[0], table.id[2]] == [ids[3], ids[2]]
     assert table.detail[2] == "1 slice (number 3) is missing between 2 and 6 mm"
+    with pytest.warns(UserWarning, match="no embedding"):
+        assert len(hospital.db.quality(caught.value.table)) == 4
     researcher = sfmedir.connect(hospital.url, hospital.token(["researcher"]))
     with pytest.warns(UserWarning, match="no embedding"):
         assert list(researcher.quality(modality="MR").issue[:2]) == ["copy", "gap"]
@@ -73,20 +75,26 @@ def test_one_key_corrects_a_label_and_undo_takes_that_back(lab, encoder, new_hos
         grey = 128 + 90 * pattern + random.normal(0, 8, x.shape)
         Image.fromarray(grey.clip(0, 255).astype("u1")).save(folder / f"{at:02}.png")
     values = ["rings", "<b>stripes"] * 12
-    values[5] = "rings"
-    ids = store(hospital, sorted(folder.iterdir()), shape=values)
+    store(hospital, sorted(folder.iterdir()), shape=values)
+    # Each slice of this series has the wrong label of its own.
+    stripes = [(2000 + 1500 * np.sin(0.4 * x + turn * y)).astype("<u2") for turn in (0.3, 0.35)]
+    for at, one in enumerate(stack(2, pixels=stripes)):
+        (folder / f"{at}.dcm").write_bytes(encoded(one))
+    slices = sorted(folder.glob("*.dcm"))
+    wrong = store(hospital, slices, shape="rings", level="file")[0]
     first = hospital.db.quality(key="shape").query("issue == 'label'").iloc[0]
-    assert (first.id, first.value, first.suggested) == (ids[5], "rings", "<b>stripes")
+    assert (first.id, first.value, first.suggested) == (wrong, "rings", "<b>stripes")
     page = hospital.page()
     page.goto(f"{hospital.url}/#quality?key=shape")
     page.get_by_role("button", name="Doubtful label 1").click()
     settle(page)
     page.keyboard.press("a")
     expect(page.locator(".quality-detail .good")).to_have_text("Changed from rings to <b>stripes")
-    assert hospital.db.cases(within=ids[5])["shape"][0] == "<b>stripes"
+    assert hospital.db.cases(within=wrong, label="shape=rings").empty
+    assert hospital.db.cases(within=wrong)["shape"][0] == "<b>stripes"
     page.keyboard.press("Control+z")
     expect(page.locator("#notice")).to_contain_text("The label is rings again")
-    assert hospital.db.cases(within=ids[5])["shape"][0] == "rings"
+    assert hospital.db.cases(within=wrong)["shape"][0] == "rings"
 
 
 def planted(truth, seed):

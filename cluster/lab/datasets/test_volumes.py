@@ -9,10 +9,10 @@ import nibabel
 import numpy as np
 import pydicom
 import pytest
-import sfmedir
 from pydicom import uid
 
-from cluster.lab.dicom.objects import attributes, encoded, patient, picture, scan
+import sfmedir
+from cluster.lab.dicom.objects import attributes, document, encoded, patient, picture, scan
 
 AXIAL, SAGITTAL = [1, 0, 0, 0, 1, 0], [0, 1, 0, 0, 0, -1]
 MR = {"SOPClassUID": uid.MRImageStorage, "Modality": "MR", "BodyPartExamined": "KNEE"}
@@ -90,7 +90,7 @@ def researcher(hospital):
 def test_a_series_with_all_common_faults_gives_its_two_echoes(hospital, store):
     same = patient()
     echoes = [stack(4, same, EchoTime=time, EchoNumbers=at) for at, time in [(1, 10), (2, 80)]]
-    for one, number in zip(echoes[0] + echoes[1], [1, 6, 3, 8, 5, 2, 7, 4]):
+    for one, number in zip(echoes[0] + echoes[1], [1, 6, 3, 8, 5, 2, 7, 4], strict=True):
         one.InstanceNumber = number
     copy = pickle.loads(pickle.dumps(echoes[0][2]))
     copy.SOPInstanceUID = uid.generate_uid()
@@ -178,10 +178,17 @@ def test_a_damaged_last_slice_is_named(hospital, store, researcher, damage):
     with pytest.warns(UserWarning, match="damaged"):
         rest = hospital.db.volume(stored.series_id[0], allow_missing=True)
     assert np.array_equal(rest.values, array(slices[:5]))
-    # A researcher may not learn which file stays at the site.
-    with warnings.catch_warnings(), pytest.raises(Exception, match="left out|damaged"):
-        warnings.simplefilter("error", UserWarning)
+    with pytest.raises(sfmedir.IncompleteSeries, match="1 of the series' pictures|is damaged"):
         researcher.volume(stored.series_id[0])
+
+
+def test_a_file_without_pixels_costs_a_researcher_nothing(store, researcher):
+    slices = stack(3, same := patient())
+    raw = document(uid.RawDataStorage)
+    raw.update(same | {"Modality": "MR", "PatientName": slices[0].PatientName})
+    assert np.array_equal(
+        researcher.volume(store([*slices, raw]).series_id[0]).values, array(slices)
+    )
 
 
 def mapping(first, last, **values):
@@ -234,7 +241,7 @@ def test_the_frames_of_spect_follow_their_signed_spacing(load):
 def test_colour_has_a_volume_for_each_channel(load):
     slices = stack(2)
     colours = np.random.default_rng(1).integers(0, 256, (2, 32, 32, 3), "u1")
-    for one, own in zip(slices, colours):
+    for one, own in zip(slices, colours, strict=True):
         one.set_pixel_data(own, "RGB", 8)
     volume = load(slices)
     assert np.array_equal(volume.values, colours.transpose(2, 1, 0, 3))

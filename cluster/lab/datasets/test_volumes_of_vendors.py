@@ -65,8 +65,6 @@ def compare(db, folder):
     """Returns the kind of a series, whether its values equal dcm2niix's, and the error in mm."""
     with warnings.catch_warnings(action="ignore"):
         volume = db.volume(db.upload(folder).series_id[0])
-    if volume.positions is None:
-        return "without positions", None, None
     # -p n applies the standard's rescaling also to files of Philips.
     run("dcm2niix", "-p", "n", "-b", "n", "-f", "peer", folder)
     paths = [
@@ -76,6 +74,9 @@ def compare(db, folder):
     ]
     # dcm2niix writes a diffusion series twice if it has a derived volume.
     peers = [nibabel.load(path) for path in [one for one in paths if "_ADC" in one.name] or paths]
+    if volume.positions is None:
+        assert all(peer.shape[2] == 1 for peer in peers), volume.problem
+        return "screen shots", None, None
     image = volume.evenly_spaced().to_nifti()
     if volume.affine is None:
         image = nibabel.Nifti1Image(volume.values, image.affine)
@@ -110,6 +111,6 @@ def test_volumes_equal_those_of_dcm2niix(lab, options, new_hospital):
     table = pd.DataFrame(rows, columns=["maker", "kind", "equal", "mm"])
     totals = {"series": ("kind", "size"), "equal": ("equal", "sum"), "mm": ("mm", "max")}
     print(table.groupby(["kind", "maker"]).agg(**totals).to_string())
-    placed = table[table.kind != "without positions"]
+    placed = table[table.kind != "screen shots"]
     assert len(placed) >= max(10, 0.9 * len(table)) and placed.maker.nunique() >= 3
     assert placed.equal.all() and placed.mm.max() <= 0.1

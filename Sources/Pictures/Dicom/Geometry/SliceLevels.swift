@@ -67,6 +67,8 @@ struct SliceGap: CustomStringConvertible {
     let advances = pairs.compactMap(advance).map(abs)
     let usual = advances.min() ?? 0
     let isRegular = advances.allSatisfy { $0 == usual }
+    // Interleaved slices have consecutive numbers just where one between them is lost.
+    let isConsecutive = 2 * advances.count { $0 == 1 } > advances.count
     return pairs.enumerated().compactMap { at, pair in
       guard pair.0.thickness == pair.1.thickness, let step = steps[pair.0.thickness],
         case let ratio = distance(pair) / step, (1.5..<10_000).contains(ratio),
@@ -76,7 +78,7 @@ struct SliceGap: CustomStringConvertible {
       let parts = Int(ratio.rounded())
       var numbers: [Int] = []
       if let first = pair.0.number, let advance = advance(pair), usual > 0 {
-        if isRegular || abs(advance) == 1 { return nil }
+        if isRegular || isConsecutive && abs(advance) == 1 { return nil }
         if abs(advance) == parts * usual {
           numbers = [1, parts - 1].prefix(min(2, parts - 1)).map { first + $0 * advance / parts }
         }

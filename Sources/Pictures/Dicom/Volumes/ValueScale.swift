@@ -16,16 +16,12 @@ package struct ValueScale: Sendable, Equatable {
   package private(set) var unit = ""
   /// The factor from these values to the floating-point values of Philips, or 1.
   package private(set) var preciseFactor = 1.0
+  /// Whether the frame has a Real World Value Mapping that gives other values.
+  private(set) var ignoresMapping = false
 
   static let transformation = DicomTag(0x0028, 0x9145, .sq)
   static let mappings = DicomTag(0x0040, 0x9096, .sq)
   private static let maximumPieces = 16
-
-  /// Reads the scale of the frame with this index, from 0.
-  package init(of set: DataSet, frame: Int) {
-    let attributes = FrameAttributes(of: set, frame: frame)
-    self.init(attributes, attributes.privateBlocks(besides: PrivateBlocks(set)))
-  }
 
   /// The Modality LUT or the rescale comes first. The Real World Value Mapping applies if those
   /// change nothing, because it maps the stored numbers too.
@@ -48,8 +44,18 @@ package struct ValueScale: Sendable, Equatable {
     }
     if let table = tables.first.flatMap({ Self.piece(ofTable: $0, isSigned: isSigned) }) {
       pieces = [table]
-    } else if pieces == [Piece()] {
-      map(by: frame.items(Self.mappings), isSigned: isSigned)
+    }
+    var mapped = self
+    mapped.map(by: frame.items(Self.mappings), isSigned: isSigned)
+    if pieces == [Piece()] {
+      self = mapped
+    } else if mapped.pieces != pieces {
+      // The rescale is a short text, and the mapping is binary.
+      func agree(_ one: Double, _ other: Double) -> Bool { abs(one - other) <= 1e-4 * abs(one) }
+      ignoresMapping =
+        !agree(pieces[0].slope, mapped.pieces[0].slope)
+        || !agree(pieces[0].intercept, mapped.pieces[0].intercept)
+        || pieces.map(\.table) != mapped.pieces.map(\.table)
     }
     if let scale = blocks.numbers(.philipsMR1, 0x0E, .fl).first, pieces[0].table.isEmpty,
       case let factor = 1 / (scale * pieces[0].slope), factor.isFinite

@@ -51,6 +51,8 @@ package struct VolumeFile: Sendable {
   let isMagneticResonance: Bool
   let isLocalizer: Bool
   let isColour: Bool
+  /// The number of positions in the series, if the file states it reliably.
+  let statedPositions: Int?
   /// Why the slices have no planes, if they have none.
   private(set) var problem = "not each frame has its own position, orientation and spacing"
   package let columns: Int
@@ -91,6 +93,10 @@ package struct VolumeFile: Sendable {
     instanceNumber = set.integer(.instanceNumber)
     isMagneticResonance = set.string(.modality) == "MR"
     isLocalizer = Exclusion(imageType: set.string(.imageType) ?? "", modality: "") == .localizer
+    let ofPhilips = PrivateBlocks(set).numbers(.philips, 0x18, .sl).first
+    statedPositions =
+      set.string(.modality) == "PT"
+      ? set.integer(DicomTag(0x0054, 0x0081, .us)) : ofPhilips.flatMap { Int(exactly: $0) }
     isColour =
       set.integer(.samplesPerPixel) ?? 1 > 1
       || set.string(.photometricInterpretation)?.uppercased().hasPrefix("MONO") == false
@@ -146,7 +152,8 @@ package struct VolumeFile: Sendable {
           file: index, frame: frame, scale: scales.count - 1,
           repetition: Repetition(attributes, blocks, siemens: siemens),
           plane: Self.plane(of: attributes),
-          number: frames == 1 ? instanceNumber : inStack.flatMap { Int(exactly: $0) }))
+          number: frames == 1
+            ? instanceNumber : inStack.flatMap { Int32(exactly: $0) }.map(Int.init)))
     }
   }
 

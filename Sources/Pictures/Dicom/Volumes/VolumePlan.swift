@@ -18,8 +18,12 @@ package struct VolumePlan: Sendable {
     var right: PatientVector?
     var down: PatientVector?
 
+    func isOfKind(of other: Shape) -> Bool {
+      (size, isColour, isLocalizer) == (other.size, other.isColour, other.isLocalizer)
+    }
+
     func fits(_ other: Shape) -> Bool {
-      guard (size, isColour, isLocalizer) == (other.size, other.isColour, other.isLocalizer),
+      guard isOfKind(of: other),
         let right, let down, let otherRight = other.right, let otherDown = other.down
       else { return false }
       let drift = (right - otherRight).length * Double(size.x)
@@ -50,7 +54,7 @@ package struct VolumePlan: Sendable {
     }
     let isTurning =
       groups.count > 1 && groups.allSatisfy { $0.count == 1 && $0[0].plane != nil }
-      && shapes.allSatisfy { ($0.size, $0.isColour) == (shapes[0].size, shapes[0].isColour) }
+      && shapes.allSatisfy { $0.isOfKind(of: shapes[0]) }
     if isTurning {
       // The views of a rotating projection, or radial slices.
       let problem = "the slices differ in orientation or spacing"

@@ -7,13 +7,14 @@ struct VolumeSorter {
   private let files: [VolumeFile]
   /// The time of each slice. It is 0 for all unless all state one.
   private let seconds: [Double]
+  /// The trigger time of each slice of a cine, and otherwise 0.
+  private var phases: [Double]
 
   /// The complete volumes in their order, each with one slice of each position.
   private(set) var volumes: [[Int]] = []
   /// The facts that separate the volumes.
   private(set) var facts: [Repetition.Fact] = []
   private(set) var faults: [String] = []
-  private(set) var remarks: [String] = []
 
   /// The facts of which a volume never has two values.
   private static let contrasts: [Fact] = [.part, .echoNumber, .echoTime, .bValue]
@@ -36,6 +37,7 @@ struct VolumeSorter {
     seconds =
       stated.count == slices.count
       ? stated.map { passesMidnight && $0 < 43_200 ? $0 + 86_400 : $0 } : slices.map { _ in 0 }
+    phases = slices.map { _ in 0 }
     var keys = [[Int]](repeating: [], count: slices.count)
     for fact in Fact.allCases {
       guard let classes = repeatedClasses(fact) ?? contrastClasses(fact) else { continue }
@@ -89,6 +91,11 @@ struct VolumeSorter {
   /// Adds the volumes of slices that agree in all facts, or a fault.
   private mutating func add(_ group: [Int: [Int]]) {
     guard faults.count < Self.maximumFaults else { return }
+    if isCine(Array(group.values)) {
+      for at in group.values.joined() {
+        phases[at] = slices[at].repetition.number(.triggerTime) ?? 0
+      }
+    }
     let own = levels.indices.map { (group[$0] ?? []).sorted { turn($0) < turn($1) } }
     let most = own.map(\.count).max() ?? 0
     guard let full = own.firstIndex(where: { $0.count == most }) else { return }
@@ -114,44 +121,68 @@ struct VolumeSorter {
     }
     let found = SliceLevels.volumes(of: own)
     volumes += found
-    if remarks.isEmpty, !zip(found, found.dropFirst()).allSatisfy(isClear) {
-      remarks.append(
-        "only instance numbers tell some volumes apart, and they follow no order, so a volume may "
-          + "have slices of another one")
+    guard let unclear = zip(found, found.dropFirst()).first(where: { !isClear($0, $1) }) else {
+      return
     }
+    faults.append(
+      "only instance numbers tell some volumes apart, and they follow no order, so the volume of "
+        + "\(files.name(of: slices[unclear.0[0]])) may have slices of another one")
+  }
+
+  /// Whether the trigger times rise in similar steps at each position. The pulse changes them a
+  /// little from one position to the next. In other scans they say nothing about the order.
+  private func isCine(_ positions: [[Int]]) -> Bool {
+    let steps = positions.flatMap { members in
+      let times = members.map { slices[$0].repetition.number(.triggerTime) ?? 0 }.sorted()
+      return zip(times.dropFirst(), times).map(-)
+    }
+    guard let least = steps.min(), let most = steps.max() else { return false }
+    return least >= 5 && most < 2 * least
   }
 
   /// The order of the slices at one position that agree in all facts.
-  private func turn(_ slice: Int) -> (Double, Int, Int) {
-    (seconds[slice], files[slices[slice].file].instanceNumber ?? 0, slices[slice].frame)
+  private func turn(_ slice: Int) -> (seconds: Double, phase: Double, number: Int, frame: Int) {
+    let number = files[slices[slice].file].instanceNumber ?? 0
+    return (seconds[slice], phases[slice], number, slices[slice].frame)
   }
 
   /// Whether times or regular numbers show which slices belong to which of two volumes.
   private func isClear(_ first: [Int], _ second: [Int]) -> Bool {
-    if zip(first, second).allSatisfy({ seconds[$0] < seconds[$1] }) { return true }
-    let before = first.map { turn($0).1 }
-    let after = second.map { turn($0).1 }
+    if zip(first, second).allSatisfy({ (seconds[$0], phases[$0]) < (seconds[$1], phases[$1]) }) {
+      return true
+    }
+    let before = first.map { turn($0).number }
+    let after = second.map { turn($0).number }
     return before.max() ?? 0 < after.min() ?? 0 || Set(zip(before, after).map(-)).count == 1
   }
 
   private func rank(of volume: [Int]) -> [Double] {
     let repetition = slices[volume[0]].repetition
     let last = turn(volume[0])
+    let trigger = facts.contains(.triggerTime) ? repetition.number(.triggerTime) ?? 0 : last.phase
     return Self.ordering.filter(facts.contains).map { repetition.number($0) ?? 0 }
-      + [last.0, Double(last.1), Double(last.2)]
+      + [last.seconds, trigger, Double(last.number), Double(last.frame)]
   }
 
   /// Finds whole volumes that a time series lacks, such as one file of several mosaics.
   private mutating func findMissingTimes() {
     let isMagneticResonance = files[slices[0].file].isMagneticResonance
     let counted: [Fact] = [.temporalPosition] + (isMagneticResonance ? [.acquisitionNumber] : [])
-    guard let fact = counted.first(where: facts.contains) else { return }
-    let numbers = Set(volumes.compactMap { slices[$0[0]].repetition.number(fact) }).sorted()
+    var title = "instance number"
+    var step = 1.0
+    var numbers: [Double] = []
+    if let fact = counted.first(where: facts.contains) {
+      title = fact.title
+      numbers = volumes.compactMap { slices[$0[0]].repetition.number(fact) }
+    } else if isMagneticResonance, Set(facts).isSubset(of: [.bValue, .gradient]) {
+      step = Double(Set(volumes.first?.map { slices[$0].file } ?? []).count)
+      numbers = volumes.compactMap { $0.map { Double(turn($0).number) }.min() }
+    }
+    numbers = Set(numbers).sorted()
     let pairs = zip(numbers, numbers.dropFirst())
-    let jumps = pairs.filter { $1 - $0 > 1 }
-    guard 2 * jumps.count <= numbers.count - 1 else { return }
-    faults += jumps.prefix(Self.maximumFaults).map {
-      "a whole volume is missing between \(fact.title) \($0.shortText) and \($1.shortText)"
+    guard 2 * pairs.count(where: { $1 - $0 == step }) >= numbers.count - 1 else { return }
+    faults += pairs.filter { $1 - $0 >= 2 * step }.prefix(Self.maximumFaults).map {
+      "a whole volume is missing between \(title) \($0.shortText) and \($1.shortText)"
     }
   }
 

@@ -49,7 +49,9 @@ package struct VolumeStack: Sendable {
     let sorter = VolumeSorter(slices, levels: levels, files)
     volumes = sorter.volumes
     facts = sorter.facts
-    remarks += sorter.remarks
+    if slices.contains(where: { files[$0.file].scales[$0.scale].ignoresMapping }) {
+      remarks.append("the values have the files' rescale, not their Real World Value Mapping")
+    }
     faults = Array((gaps(in: levels, files) + sorter.faults).prefix(Self.maximumFaults))
     place(levels)
   }
@@ -104,9 +106,17 @@ package struct VolumeStack: Sendable {
         millimetres: $0.plane?.corner.dot(normal) ?? 0, number: $0.number,
         thickness: $0.plane?.thickness ?? 0)
     }
-    return SliceGap.all(among: marks).prefix(Self.maximumFaults).map {
+    let inner = SliceGap.all(among: marks).prefix(Self.maximumFaults).map {
       "\($0), after \(files.name(of: firsts[$0.after]))"
     }
+    guard inner.isEmpty, let stated = files[slices[0].file].statedPositions,
+      (1..<1 << 20).contains(stated),
+      SliceGap.isNearlyWhole(lacking: stated - levels.count, of: stated)
+    else { return inner }
+    return [
+      "the files state \(stated) slices, but there are \(levels.count); the others lie before "
+        + "\(files.name(of: firsts[0])) or after \(files.name(of: firsts[firsts.count - 1]))"
+    ]
   }
 
   private mutating func place(_ levels: [[Int]]) {

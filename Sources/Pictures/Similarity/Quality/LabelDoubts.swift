@@ -11,7 +11,7 @@ package struct LabelDoubts: Sendable {
     package let suggested: Int
   }
 
-  /// The verdict on each case.
+  /// The verdict on each case. There is none after a cancellation.
   package private(set) var verdicts: [Verdict] = []
   package let neighbourhood: Neighbourhood
 
@@ -26,8 +26,10 @@ package struct LabelDoubts: Sendable {
   private static let fittedCases = 2000
 
   /// - Parameter cases: cases whose classes are in `0..<classes`.
-  package init(_ cases: [LabelledPicture], classes: Int) {
-    neighbourhood = Neighbourhood(cases.map(\.embedding), patients: cases.map(\.patient))
+  package init(_ cases: [LabelledPicture], classes: Int, isCancelled: () -> Bool = { false }) {
+    neighbourhood = Neighbourhood(
+      cases.map(\.embedding), patients: cases.map(\.patient), isCancelled: isCancelled)
+    if isCancelled() { return }
     var shares = [Double](repeating: 0, count: classes)
     for one in cases { shares[one.label] += 1 / Double(cases.count) }
     let fits = Self.discriminants(

@@ -14,13 +14,19 @@ package struct Neighbourhood: Sendable {
   private static let maximumCandidates = 10_000
   private static let casesAtOnce = 256
 
-  /// - Parameter patients: a number for the patient of each embedding.
-  package init(_ embeddings: [Embedding], patients: [UInt64]) {
+  /// - Parameters:
+  ///   - patients: a number for the patient of each embedding.
+  ///   - isCancelled: whether to stop. The remaining cases then have no neighbours.
+  package init(_ embeddings: [Embedding], patients: [UInt64], isCancelled: () -> Bool = { false }) {
     let width = min(embeddings.count, Self.maximumCandidates)
     let candidates = (0..<width).map { $0 * embeddings.count / width }
     let all = Embedding.units(of: candidates.map { embeddings[$0] })
     for first in stride(from: 0, to: embeddings.count, by: Self.casesAtOnce) {
       let block = Array(embeddings[first...].prefix(Self.casesAtOnce))
+      guard !isCancelled() else {
+        neighbours += block.map { _ in [] }
+        continue
+      }
       let cosines = Matrix.products(Embedding.units(of: block), all, inner: Embedding.count)
       cosines.withUnsafeBufferPointer { cosines in
         for row in block.indices {

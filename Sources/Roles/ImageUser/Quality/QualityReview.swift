@@ -19,6 +19,7 @@ struct QualityReview: Sendable {
   private var patients: [[UInt8]: UInt64] = [:]
   private var keys: [String: Int] = [:]
   private var unembedded: UInt64 = 0
+  private let cancelled = Locked(false)
   private var copies = NearCopies()
   /// The file and the frame number of each picture in `copies`.
   private var pictures: [(fileID: [UInt8], frameNumber: UInt32)] = []
@@ -28,7 +29,6 @@ struct QualityReview: Sendable {
   static let gapScore = 0.9
   /// The number of pictures from which on each further series adds only a few.
   private static let manyPictures = 100_000
-  private static let memoryBytes = 128 << 20
   /// The least doubt for which a label is an issue.
   private static let leastDoubt = 0.2
   /// The least isolation of an outlier.
@@ -45,14 +45,6 @@ struct QualityReview: Sendable {
     return ids.compactMap(Subject.init)
   }
 
-  /// Waits for the memory of a review. Returns nil if the request asks for none.
-  static func reserveMemory(
-    for request: ListSeriesRequest, at user: ImageUser, _ context: CallContext
-  ) async throws -> AdmissionPass? {
-    if request.quality == nil { return nil }
-    return try await user.filesInMemory.enter(sizeBytes: memoryBytes, for: context.caller)
-  }
-
   private static var tooMany: RPCError {
     RPCError(.invalidArgument, "a review takes at most \(maximumSeries) series; add a filter")
   }
@@ -60,14 +52,16 @@ struct QualityReview: Sendable {
   mutating func add(_ series: Series) throws(RPCError) {
     guard members.count < Self.maximumSeries else { throw Self.tooMany }
     let central = series.central
-    let labels = (central.metadata?.labels ?? []).filter { $0.box == nil && $0.key != Label.report }
+    let labels = series.labels.filter { $0.box == nil && $0.key != Label.report }
     for key in Set(labels.map(\.key)) { keys[key, default: 0] += 1 }
     let isOfFile = labels.contains { $0.key == key && $0.level == .file }
+    // No single id reaches the labels of several files.
+    let hasTarget = series.isOwn && (!isOfFile || series.files == 1)
     let row = QualityRow(
       subject: QualityCase(
         seriesID: central.seriesID, patientID: central.patientID, fileID: central.fileID,
         values: labels.values(of: key)), issues: series.issues,
-      labelTarget: !series.isOwn ? [] : isOfFile ? central.fileID : central.seriesID)
+      labelTarget: !hasTarget ? [] : isOfFile ? central.fileID : central.seriesID)
     let owner = central.patientID.isEmpty ? central.seriesID : central.patientID
     let patient = patients[owner] ?? UInt64(patients.count)
     patients[owner] = patient
@@ -90,7 +84,19 @@ struct QualityReview: Sendable {
   }
 
   /// Returns a row for each series, the highest scores first. It takes up to a minute.
-  func result() -> (rows: [QualityRow], summary: QualitySummary) {
+  func result() async throws -> (rows: [QualityRow], summary: QualitySummary) {
+    let result = await withTaskCancellationHandler {
+      await blocking { ranked() }
+    } onCancel: {
+      cancelled.withLock { $0 = true }
+    }
+    try Task.checkCancellation()
+    return result
+  }
+
+  private func isCancelled() -> Bool { cancelled.withLock { $0 } }
+
+  private func ranked() -> (rows: [QualityRow], summary: QualitySummary) {
     var review = self
     var summary = QualitySummary(
       series: UInt64(members.count), unembedded: unembedded,
@@ -169,7 +175,8 @@ struct QualityReview: Sendable {
         label: label)
       return (at, picture)
     }
-    let doubts = LabelDoubts(cases.map(\.picture), classes: kept.count)
+    let doubts = LabelDoubts(cases.map(\.picture), classes: kept.count, isCancelled: isCancelled)
+    if isCancelled() { return nil }
     summary.values += values.filter { !summary.values.contains($0) }
     summary.compared += UInt64(cases.count)
     for (at, (member, picture)) in cases.enumerated() {
@@ -195,7 +202,7 @@ struct QualityReview: Sendable {
       known
       ?? Neighbourhood(
         group.compactMap { members[$0].look?.embedding },
-        patients: group.map { members[$0].patient }
+        patients: group.map { members[$0].patient }, isCancelled: isCancelled
       )
     for (at, isolation) in neighbourhood.isolation.enumerated()
     where isolation >= Self.leastIsolation {

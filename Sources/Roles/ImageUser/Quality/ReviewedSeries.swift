@@ -15,6 +15,9 @@ extension QualityReview {
 
     let central: FileEntry
     let isOwn: Bool
+    let files: UInt64
+    /// The labels that apply to any of the files.
+    let labels: [Label]
     /// The searchable pictures that the caller may see, those with embeddings first.
     private(set) var pictures: [Picture] = []
     /// The damaged files and the missing slices.
@@ -25,6 +28,8 @@ extension QualityReview {
       _ entry: SeriesEntry, number: UInt32, _ leaving: [[UInt8]: Permit]?, in view: CatalogueView
     ) async throws {
       central = entry.central ?? FileEntry()
+      files = entry.files
+      labels = files == 1 ? central.metadata?.labels ?? [] : entry.applyingLabels
       isOwn = central.site == view.access.user.site
       var places: [SlicePlace] = []
       var defects: [String: Int] = [:]

@@ -91,11 +91,12 @@ struct CaseRoutes {
     ])
   }
 
-  /// Counts the files of a series that a researcher does not get, by their causes.
+  /// Counts the pictures of a series that a researcher does not get, by their causes.
   private func leftOut(ofSeries id: [UInt8]) async throws -> [JSONObject] {
     guard context.site.person.isResearcher, !id.isEmpty else { return [] }
     let request = ListSeriesRequest(ids: [id], withOmissions: true)
     let omissions = try await context.site.with(purpose: .research).list(request).omissions
+      .filter { $0.cause != Omission.filesWithoutForm }
     return Dictionary(omissions.map { ($0.cause, $0.files) }, uniquingKeysWith: +)
       .sorted(by: <).map { ["cause": .string($0), "files": JSONValue($1)] }
   }

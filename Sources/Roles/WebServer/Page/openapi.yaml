@@ -202,7 +202,7 @@ paths:
                   study: *cases
                   left_out:
                     type: array
-                    description: For a researcher, the files of the series that are not listed, by their cause.
+                    description: For a researcher, the pictures of the series that are not listed, by their cause.
                     items: {type: object, required: [cause, files], properties: {cause: {type: string}, files: {type: integer}}}
                   labels: {<<: *label_list, description: "The labels of patient, study and series, with their levels."}
                   files: &case_files
@@ -629,7 +629,7 @@ paths:
                         values: {type: array, items: {type: string}}
                         score: {type: number, description: From 0 to 1.}
                         suggested: {type: string}
-                        label_target: {type: string, description: "The id at which a new label takes effect; empty for another site's case."}
+                        label_target: {type: string, description: "The id at which a new label takes effect; empty for another site's case, and if several files have their own values."}
                         issues:
                           type: array
                           items:

@@ -1,7 +1,7 @@
 // The quality of the data: doubtful labels, copies, outliers and gaps, the likeliest errors first.
 import { get, newCommand, request, retrying, session } from "./api.js";
 import { thumbnail } from "./cases.js";
-import { offerUndo } from "./changes.js";
+import { offerUndo, undoCommand } from "./changes.js";
 import {
   button,
   changed,
@@ -23,8 +23,8 @@ import { preview } from "./stack.js";
  * @typedef {{id: string, patient_id: string, file_id: string, frame: number,
  *   values: string[]}} Case
  * @typedef {{kind: string, score: number, detail: string, others: Case[]}} Issue
- * @typedef {Case & {score: number, suggested: string, label_target: string, issues: Issue[],
- *   outcome?: string}} Row
+ * @typedef {Case & {score: number, suggested: string, issues: Issue[], outcome?: string}} Row
+ * @typedef {{key: string, value: string, level?: string, box?: number[]}} Label
  * @typedef {{key: string, series: number, unembedded: number, compared: number, agreeing: number,
  *   values: string[], keys: string[], cases: Row[]}} Answer
  */
@@ -41,19 +41,22 @@ const ROWS_AT_ONCE = 100;
 const KEYED_VALUES = 9;
 const MAXIMUM_KEPT = 20_000;
 
-/** The cases that a person has found right in this browser. It stores only ids. */
+/** The cases that this person has found right in this browser. It stores no value of a label. */
 const kept = {
-  all: () => new Set((localStorage.getItem("quality-kept") ?? "").split(" ")),
-  /** A decision ends if the case gets another label or another kind of issue. */
+  place() {
+    const { name } = /** @type {{name: string}} */ (session.person ?? { name: "" });
+    return `quality-kept ${name}`;
+  },
+  all: () => new Set((localStorage.getItem(kept.place()) ?? "").split(" ")),
+  /** A decision ends if the case gets another kind of issue. */
   name(/** @type {Row} */ row, /** @type {string} */ key) {
-    const text = JSON.stringify([key, row.values, row.issues.map((one) => one.kind).sort()]);
-    const sum = [...text].reduce((sum, letter) => (31 * sum + letter.charCodeAt(0)) % 65_521, 0);
-    return `${row.id}.${sum}`;
+    const kinds = row.issues.map(({ kind }) => (kind === "label" ? encodeURIComponent(key) : kind));
+    return [row.id, ...kinds.sort()].join(".");
   },
   set(/** @type {string} */ name, /** @type {boolean} */ isKept) {
     const others = [...kept.all()].filter((one) => one && one !== name);
     const names = [...others, ...(isKept ? [name] : [])].slice(-MAXIMUM_KEPT);
-    localStorage.setItem("quality-kept", names.join(" "));
+    localStorage.setItem(kept.place(), names.join(" "));
   },
 };
 
@@ -151,7 +154,7 @@ class Queue {
   }
 
   get mayLabel() {
-    return session.has("uploader") && !session.isResearcher() && !!this.rows[this.at].label_target;
+    return session.has("uploader") && !session.isResearcher();
   }
 
   /** The value that one key gives the chosen case, if its label is in doubt. */
@@ -173,7 +176,9 @@ class Queue {
         h("h2", row.issues.map((one) => KINDS[one.kind] ?? one.kind).join(", ")),
         h("span.muted", `${this.at + 1} of ${this.rows.length.toLocaleString("en")}`),
       ),
-      row.outcome ? h("p.good", row.outcome) : row.issues.map((one) => h("p", sentence(one.detail))),
+      row.outcome
+        ? h("p.good", row.outcome)
+        : row.issues.map((one) => h("p", sentence(one.detail))),
       this.actions(row),
       h(
         "div.quality-evidence",
@@ -263,7 +268,8 @@ class Queue {
     if (`${row.values}` === value) return this.keep();
     this.isSaving = true;
     try {
-      const command = await save(row, this.answer.key, value);
+      const { command, obstacle } = await save(row, this.answer.key, value);
+      if (obstacle) return offerUndo(obstacle, () => undoCommand(command), true);
       const old = valueOf(row);
       const restore = this.finish(at, `Changed from ${old} to ${value}`, [value]);
       offerUndo(`The label is now ${value}.`, async () => {
@@ -298,31 +304,53 @@ class Queue {
 }
 
 /**
- * Gives a case one value, unless someone has changed its label since the review. Returns the id
- * of the command.
+ * Reads a case's values of a key, and the changes that give it another one. Files can have their
+ * own values, and a change must repeat their boxes.
+ * @param {Row} row
+ * @param {string} key
+ * @param {string} value
+ */
+async function stored(row, key, value) {
+  /** @type {{case: {own: boolean}, labels: Label[], files: {id: string, labels?: Label[]}[]}} */
+  const about = await get(`cases/${row.id}`);
+  const ofKey = (/** @type {Label[]} */ labels = []) => labels.filter((one) => one.key === key);
+  const whole = about.files.map((file) => ofKey(file.labels).filter((one) => !one.box));
+  const levels = ["series", "study", "patient"].map((level) =>
+    ofKey(about.labels).filter((one) => one.level === level),
+  );
+  const wider = levels.find((labels) => labels.length) ?? [];
+  const ofFiles = about.files.filter((_, at) => whole[at].length);
+  const changes = ofFiles.map(({ id, labels }) => {
+    const boxes = ofKey(labels).filter((one) => one.box);
+    return { id, labels: [...boxes.map((one) => ({ ...one, level: undefined })), { key, value }] };
+  });
+  const needsWider = !ofFiles.length || (wider.length > 0 && about.files.length > 1);
+  if (needsWider) changes.push({ id: row.id, labels: [{ key, value }] });
+  const values = [...whole.flat(), ...(needsWider ? wider : [])].map((one) => one.value);
+  return { isOwn: about.case.own, values: [...new Set(values)].sort(), changes };
+}
+
+/**
+ * Gives a case one value, unless someone has changed its label since the review.
  * @param {Row} row
  * @param {string} key
  * @param {string} value
  */
 async function save(row, key, value) {
-  const stored = async () => {
-    const { cases } = await get(`cases?within=${row.id}&counts=false`);
-    return [cases[0]?.labels[key] ?? []].flat();
-  };
-  const now = await stored();
-  if (`${now.toSorted()}` !== `${row.values.toSorted()}`) {
-    row.values = now;
-    throw new Error(`Someone has changed ${key} to “${now}”. Choose again to replace that.`);
+  const { isOwn, values, changes } = await stored(row, key, value);
+  if (!isOwn) throw new Error("Only its own site can label this case.");
+  if (`${values}` !== `${row.values.toSorted()}`) {
+    row.values = values;
+    throw new Error(`Someone has changed ${key} to “${values}”. Choose again to replace that.`);
   }
   const command = newCommand();
-  const json = { changes: [{ id: row.label_target, labels: { [key]: value } }] };
-  const { results } = await retrying(() => request("PATCH", `labels?command=${command}`, { json }));
-  if (results[0].problem) throw new Error(results[0].problem.detail);
-  if (`${await stored()}` !== value) {
-    const cause = results[0].remark || "another label of the file, study or patient still applies";
-    throw new Error(`The label has not changed: ${cause}.`);
-  }
-  return command;
+  const send = () => request("PATCH", `labels?command=${command}`, { json: { changes } });
+  /** @type {{results: {problem?: {detail: string}, remark: string}[]}} */
+  const { results } = await retrying(send);
+  const said = results.map((one) => one.problem?.detail ?? one.remark).find(Boolean);
+  const hasChanged = `${(await stored(row, key, value)).values}` === value;
+  const obstacle = !hasChanged && `The case does not have this value alone. ${said ?? ""}`;
+  return { command, obstacle };
 }
 
 /** @param {Answer} answer */
