@@ -222,7 +222,7 @@ def test_a_modality_table_and_the_sign_of_stored_bits_are_applied(load):
     pixels = np.resize(np.arange(9, dtype="<u2"), (2, 32, 32))
     volume = load(stack(2, pixels=pixels, ModalityLUTSequence=[table]))
     assert np.array_equal(volume.values.T, 70 + 10 * (pixels.clip(5, 7) - 5))
-    slices = stack(2, pixels=pixels + 4090, PixelRepresentation=1)
+    slices = stack(2, pixels=(pixels + 4090) % 4096, PixelRepresentation=1)
     assert np.array_equal(load(slices).values.T, pixels.astype(int) - 6)
 
 

@@ -19,8 +19,8 @@ struct Problem: Error, Equatable {
   private static let titles = [
     400: "Bad Request", 401: "Unauthorized", 403: "Forbidden", 404: "Not Found",
     405: "Method Not Allowed", 406: "Not Acceptable", 409: "Conflict", 411: "Length Required",
-    413: "Content Too Large", 415: "Unsupported Media Type", 429: "Too Many Requests",
-    502: "Bad Gateway", 503: "Service Unavailable",
+    413: "Content Too Large", 415: "Unsupported Media Type", 422: "Unprocessable Content",
+    429: "Too Many Requests", 502: "Bad Gateway", 503: "Service Unavailable",
   ]
   static let askAdministrator = "Try again. If it lasts, tell your administrator."
 

@@ -25,7 +25,7 @@ struct QualityRoutes {
       filter: try parameters.filter(), quality: QualityRequest(key: key, ids: ids))
     let reply = try await context.site.list(request, seconds: 600)
     guard let summary = reply.qualitySummary else {
-      throw Problem(501, "The user's daemon cannot review data.", advice: "Upgrade it.")
+      throw Problem(409, "The user's daemon cannot review data.", advice: "Upgrade it.")
     }
     return HTTPResponse(json: [
       "key": .string(key), "series": JSONValue(summary.series),
