@@ -89,7 +89,7 @@ def test_one_key_corrects_a_label_and_undo_takes_that_back(lab, encoder, new_hos
     page.get_by_role("button", name="Doubtful label 1").click()
     settle(page)
     page.keyboard.press("a")
-    expect(page.locator(".quality-detail .good")).to_have_text("Changed from rings to <b>stripes")
+    expect(page.locator(".quality-detail .good")).to_have_text("Now <b>stripes, was rings")
     assert hospital.db.cases(within=wrong, label="shape=rings").empty
     assert hospital.db.cases(within=wrong)["shape"][0] == "<b>stripes"
     page.keyboard.press("Control+z")

@@ -33,7 +33,7 @@ struct QualityReview: Sendable {
   private static let leastDoubt = 0.2
   /// The least isolation of an outlier.
   private static let leastIsolation = 2.5
-  private static let shownNeighbours = 5
+  private static let shownNeighbours = 6
   private static let shownKeys = 32
 
   init(key: String) { self.key = key }

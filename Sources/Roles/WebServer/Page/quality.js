@@ -96,7 +96,8 @@ function nameOf(one) {
 }
 
 /** @param {Case} one */
-const figure = (one) => h("figure", largePicture(one), h("b", valueOf(one)), nameOf(one));
+const figure = (one) =>
+  h("figure", h("figcaption", h("b", valueOf(one)), nameOf(one)), largePicture(one));
 
 /** The list of issues, and the chosen one with its evidence. */
 class Queue {
@@ -271,7 +272,7 @@ class Queue {
       const { command, obstacle } = await save(row, this.answer.key, value);
       if (obstacle) return offerUndo(obstacle, () => undoCommand(command), true);
       const old = valueOf(row);
-      const restore = this.finish(at, `Changed from ${old} to ${value}`, [value]);
+      const restore = this.finish(at, `Now ${value}, was ${old}`, [value]);
       offerUndo(`The label is now ${value}.`, async () => {
         const { staying, obstacles } = await request("POST", "undo", { json: { command } });
         if (staying) return notify(`Not undone: ${obstacles[0]}.`, true);
@@ -415,6 +416,9 @@ export function quality({ parameters, signal }) {
     try {
       /** @type {Answer} */
       const answer = await retrying(() => request("POST", path, { json: {}, signal }), signal, 8);
+      // A value keeps its key while corrections change how frequent it is.
+      const frequent = answer.values.slice(0, KEYED_VALUES).sort();
+      answer.values = [...frequent, ...answer.values.slice(KEYED_VALUES).sort()];
       const keys = [...new Set([answer.key, ...answer.keys])];
       const select = h(
         "select",
