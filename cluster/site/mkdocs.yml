@@ -67,10 +67,13 @@ nav:
       - docs/start/non-goals.md
   - Use:
       - docs/use/page.md
+      - docs/use/priors.md
       - docs/use/search.md
       - docs/use/findings.md
       - docs/use/research.md
       - docs/use/datasets.md
+      - docs/use/volumes.md
+      - docs/use/quality.md
       - Clients/python/README.md
       - docs/use/dicomweb.md
       - docs/use/patients.md
