@@ -114,7 +114,9 @@ package final class Archive {
     }
     try part == nil
       ? builder.finish(
-        staged, as: origin, keeping: end.decisions.rows(for: builder, keys: keys, findings),
+        staged, as: origin,
+        keeping: end.decisions.rows(for: builder, keys: keys, findings)
+          + builder.rowsEndingLinks(keys: keys, findings),
         erasures: erasures, audit: audit, keys: keys
       ) { try restoreHeldUploads(after: end, in: builder) }
       : builder.indexFiles()

@@ -28,16 +28,22 @@ extension LaterDecisions {
       do {
         var row = try cipher.open(sealed).next(by: command)
         row.facts.consents = (known + missing).suffix(RowLimits.consents)
-        let time = row.content.writtenAtMilliseconds
-        facts += try cipher.commit(of: [row]).rows.map {
-          Fact(
-            key: Self.key(of: $0, at: study.site),
-            value: .row(RowFact(row: $0, writtenAtMilliseconds: time)))
-        }
+        facts += try cipher.facts(of: row, at: study.site)
       } catch {
         findings.report("withhold the study \(study.name.id.hex) again: \(error)")
       }
     }
     return facts
+  }
+}
+
+extension RowCipher {
+  /// Seals a row that a restore writes, and returns it as facts of the journal.
+  func facts(of row: PlainRow, at site: String) throws -> [Fact] {
+    try commit(of: [row]).rows.map {
+      Fact(
+        key: LaterDecisions.key(of: $0, at: site),
+        value: .row(RowFact(row: $0, writtenAtMilliseconds: row.content.writtenAtMilliseconds)))
+    }
   }
 }

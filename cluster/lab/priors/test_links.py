@@ -3,6 +3,7 @@
 import concurrent.futures
 import io
 import re
+import shutil
 import zipfile
 
 import httpx
@@ -207,3 +208,34 @@ def test_a_link_ends_with_its_makers_right_and_when_officers_say_so(clinic):
     assert second.statuses() == {404}
     clinic.cluster.command("admin", "web", "admit", "--links")
     assert second.statuses() == {404} and clinic.lines("link", "admin", "web", "status") == []
+
+
+def test_a_restore_brings_no_revoked_link_back(lab):
+    sites = Sites(lab)
+    cluster = sites.cluster
+    cluster.command("admin", "web", "admit", "--links")
+    study = store(sites, slices(person(), 1))
+    link = sites.python.handover.link(study, "Dr. Roth")
+    visitor = Visitor(link)
+    cluster.dev("down")
+    copies = lab.folder()
+    for slave in cluster.folder.glob("state/scs-*"):
+        shutil.copytree(slave, copies / slave.name)
+    cluster.up()
+    sites.python.handover.revoke(link["id"])
+    cluster.dev("down")
+    for slave in copies.iterdir():
+        shutil.rmtree(cluster.folder / "state" / slave.name)
+        shutil.copytree(slave, cluster.folder / "state" / slave.name)
+    # The web server's own note of the revocation is lost too.
+    (cluster.folder / "state/web-1/logins").unlink()
+    slaves = cluster.folder.glob("state/scs-*")
+    master = ["--master", cluster.folder / "config/mcs-1.toml", "--force"]
+    cluster.sfmedir("restore", *slaves, "--key", cluster.sheet, *master)
+    cluster.up(check=False)
+    wait_for("the restored study", lambda: sites.run("ls", study)[0] == 0)
+    assert visitor.statuses() == {404}
+    assert cluster.command("admin", "web", "status")[-1]["links"] is False
+    cluster.command("admin", "web", "admit", "--links")
+    assert visitor.statuses() == {404}
+    assert Visitor(sites.python.handover.link(study, "Dr. Roth")).statuses() == {200}

@@ -157,7 +157,6 @@ final class SiteLogins: Sendable {
 extension SiteSetting {
   static let maximumBytes = 8 << 10
   static let providerID = Array("login provider 1".utf8)
-  static let linkPermissionID = Array("study links on 1".utf8)
 
   /// Creates the setting that allows study links.
   ///

@@ -1,0 +1,6 @@
+import Messages
+
+extension SiteSetting {
+  /// The id of the setting with which officers allow links to studies. A restore deletes it.
+  package static let linkPermissionID = Array("study links on 1".utf8)
+}
