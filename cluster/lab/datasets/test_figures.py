@@ -13,7 +13,7 @@ from PIL import Image
 
 from cluster.lab.bench.doors.sides import Orthanc
 from cluster.lab.bench.series import slices
-from cluster.lab.bench.series.hospital import LONG_SECONDS, fill
+from cluster.lab.bench.series.master_state import LONG_SECONDS, fill
 from cluster.lab.dicom.objects import encoded, scan
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import library

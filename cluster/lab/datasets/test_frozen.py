@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 
 import sfmedir
 from cluster.lab.archive.test_audit import lose_all_but_the_slaves
-from cluster.lab.bench.series.storage import ask
+from cluster.lab.bench.series.master_state import ask
 from cluster.lab.datasets.cases import contents, id_of, store
 from cluster.lab.dicom.objects import changed, document, encoded, scan, tiny_series
 from cluster.lab.dicom.sites import Sites

@@ -2,12 +2,12 @@
 
 import contextlib
 import shutil
-import sqlite3
 import statistics
 
 from cluster.lab.bench import machine
 from cluster.lab.bench.series import slices
-from cluster.lab.bench.series.storage import ask, rebuild_master, state_bytes
+from cluster.lab.bench.series.master_state import LONG_SECONDS, ask, checkpoint, fill, written_since
+from cluster.lab.bench.series.storage import rebuild_master, state_bytes
 from cluster.lab.eval.paper.calls import connect
 from cluster.lab.harness import Failure, timed, wait_for
 
@@ -17,8 +17,6 @@ LISTED_SLICES = 3
 QUERIES = 9
 # The hospital has stored its series in ten years.
 DAYS = 3650
-# Filling and restoring take longer than other commands may.
-LONG_SECONDS = 7200
 
 
 def _ranking_ms(connection, picture, **options):
@@ -47,29 +45,6 @@ def _start(run, cluster, key, text, files=SLICES):
     run.report(key, f"seconds until the user has all series, {text}", timed(start)[0])
 
 
-def _written_since(cluster, sequence):
-    return ask(cluster, f"total(size) FROM blocks WHERE sequence > {sequence}")
-
-
-def _change(cluster, statement):
-    with contextlib.closing(sqlite3.connect(cluster.folder / "state/mcs-1/state.sqlite")) as state:
-        state.execute(statement)
-        state.commit()
-
-
-def _checkpoint(cluster):
-    """Makes a checkpoint due, waits until the slaves have it, and returns its bytes."""
-    cluster.dev("down")
-    last = ask(cluster, "max(sequence) FROM blocks")
-    _change(cluster, "REPLACE INTO meta VALUES ('unchecked_blocks', 1000000)")
-    cluster.up()
-    cluster.dev("down", "--kill", "mu-1")
-    is_done = (f"count(*) FROM meta WHERE key = 'forgotten_through' AND value >= {last}"
-               " AND NOT EXISTS (SELECT 1 FROM outbox)")
-    wait_for("the checkpoint", lambda: ask(cluster, is_done), pause=2, seconds=LONG_SECONDS)
-    return _written_since(cluster, last)
-
-
 def _day(run, cluster, sources):
     """Stores the series of one day, and labels as many old ones."""
     count = max(1, run.options.hospital // DAYS)
@@ -81,20 +56,9 @@ def _day(run, cluster, sources):
         shutil.rmtree(run.scratch / "new")
         cluster.command("label", series, "reviewed=yes")
     run.report("day_mb", f"MB of journal for {count} new and {count} labelled series",
-               _written_since(cluster, last) / 1e6)
-    run.report("checkpoint_mb", "MB of a checkpoint after that day", _checkpoint(cluster) / 1e6)
-    run.report("journal_gb", "GB of journal on each slave", _written_since(cluster, 0) / 1e9)
-
-
-def fill(cluster, series):
-    """Stops a cluster with one master and one object, and gives it so many synthetic series."""
-    cluster.sfmedir("bench", "fill", "--dir", cluster.folder, "--series", series,
-                    program="sfmedir-lab", seconds=LONG_SECONDS)
-    # The master would distrust real slaves, because they lack the synthetic shadows.
-    _change(cluster, "UPDATE placements SET slave = replace(slave, 'scs', 'off')"
-            " WHERE object_id != (SELECT object_id FROM objects WHERE number = 1)")
-    _checkpoint(cluster)
-    cluster.dev("down")
+               written_since(cluster, last) / 1e6)
+    run.report("checkpoint_mb", "MB of a checkpoint after that day", checkpoint(cluster) / 1e6)
+    run.report("journal_gb", "GB of journal on each slave", written_since(cluster, 0) / 1e9)
 
 
 @contextlib.contextmanager

@@ -1,15 +1,14 @@
 """Steps that store whole series."""
 
-import contextlib
 import os
 import pathlib
 import shutil
 import signal
-import sqlite3
 import sys
 import time
 
 from cluster.lab.bench.series import slices
+from cluster.lab.bench.series.master_state import ask
 from cluster.lab.bench.series.meter import Meter, compare, nodes
 from cluster.lab.bench.series.object_store import ObjectStore
 from cluster.lab.harness import Failure, json_lines, processes, timed, wait_for
@@ -91,11 +90,6 @@ def earlier(run):
 def _slaves(cluster, key):
     lines = cluster.command("status", check=False)
     return {line["node"]: line[key] for line in lines if line["type"] == "slave"}
-
-
-def ask(cluster, selection):
-    with contextlib.closing(sqlite3.connect(cluster.folder / "state/mcs-1/state.sqlite")) as state:
-        return state.execute(f"SELECT {selection}").fetchone()[0]
 
 
 def state_bytes(cluster):
