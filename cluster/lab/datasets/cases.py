@@ -1,8 +1,10 @@
 """Small archives for the checks of data sets."""
 
 import hashlib
+import itertools
 from typing import Any
 
+import numpy as np
 import pandas as pd
 import pydicom
 
@@ -19,6 +21,10 @@ def store(sites: Sites, count: int, first: int = 0, slices: int = 3) -> list[Ser
         tiny_series(slices, PatientName=f"Example{number}^Erika", PixelSpacing=[1, 2])
         for number in range(first, first + count)
     ]
+    # Noise makes sure that no picture is a near copy of another.
+    random = np.random.default_rng(first)
+    for one in itertools.chain(*made):
+        one.PixelData = random.integers(0, 2000, (16, 16), np.uint16).tobytes()
     sites.upload([one for series in made for one in series])
     labels = {
         "uid": [series[0].SeriesInstanceUID for series in made],
