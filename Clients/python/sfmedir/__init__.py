@@ -11,6 +11,7 @@ from sfmedir._dataset import Dataset
 from sfmedir._dataset_reader import CaseDropped
 from sfmedir._datasets import Datasets
 from sfmedir._findings import Findings
+from sfmedir._handover import Handover
 from sfmedir._http import Error
 from sfmedir._patients import Patients
 from sfmedir._review import Review
@@ -21,4 +22,4 @@ from sfmedir._volume import Volume
 
 __all__ = [
     "Archive", "Card", "CaseDropped", "Cases", "Dataset", "Datasets", "Error", "Findings",
-    "IncompleteSeries", "IncompleteUpload", "Patients", "Review", "Volume", "connect"]
+    "Handover", "IncompleteSeries", "IncompleteUpload", "Patients", "Review", "Volume", "connect"]
