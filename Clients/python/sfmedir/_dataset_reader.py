@@ -120,7 +120,11 @@ class Reader:
         if case["format"] != "dicom":
             return _of_frames([frame for file in files for frame in _frames_of_picture(file)])
         names = [{"id": id} for id in case["files"]]
-        return _of_volume(_series.load(self._http, files, names, allow_missing=self._allow_missing))
+        # A single picture needs no affine, so its lack is worth no warning.
+        volume = _series.load(
+            self._http, files, names, allow_missing=self._allow_missing, warns=case["slices"] > 1
+        )
+        return _of_volume(volume)
 
 
 def _of_volume(volume: _volume.Volume) -> Arrays:

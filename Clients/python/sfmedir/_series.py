@@ -71,6 +71,7 @@ def load(
     allow_missing: bool = False,
     philips_precise: bool = False,
     remarks: Sequence[str] = (),
+    warns: bool = True,
 ) -> _volume.Volume:
     """Makes a volume of uncompressed DICOM files. The `id` of each of `files` names it."""
     all_bytes = list(contents)
@@ -105,7 +106,8 @@ def load(
         pd.DataFrame(facts),
         tuple(chosen["faults"] + remarks),
     )
-    _warn(volume)
+    if warns:
+        _warn(volume)
     return volume
 
 

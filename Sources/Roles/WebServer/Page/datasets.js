@@ -179,7 +179,9 @@ function omissions(card) {
     h(
       "section.ds-section",
       h("h3", "Near copies"),
-      h("p", `${together} stay with others, for a possible copy or a proposed merge.`),
+      card.joined_persons > 0
+        ? h("p", `${together} stay with others, for a possible copy or a proposed merge.`)
+        : h("p", "None was found among different patients."),
       card.unembedded_cases > 0 &&
         h("p.muted", `${plain} had no embedding, so their mirrored or cut copies may be missed.`),
     ),
@@ -217,7 +219,7 @@ export function askToFreeze(text, filters, resolve) {
   const split = h("input", { maxLength: 20, placeholder: "70,15,15" });
   const pseudonymised = h("input", { type: "checkbox" });
   const fields = [
-    field("Name: letters, digits, - _ and .", name),
+    field("Name, without spaces", name),
     h("div.pair", field("Stratify by the label", target), field("Train, validation, test", split)),
     !session.isResearcher() &&
       h("label.check", pseudonymised, "Pseudonymised, so that researchers can read it"),
