@@ -80,8 +80,10 @@ def test_a_prior_appears_in_half_of_the_time_of_ohif(lab, options, chromium):
     sites, orthanc = Sites(lab, mu="arrival_bytes = 0"), Orthanc(lab, free_port())
     for number in range(ROUNDS):
         prior = visit(volume, number, "20250301")
-        # A series that has lost a file is no arrival, although it was stored a moment ago.
-        sites.python.remove(sites.upload(prior)[0])
+        ids = sites.upload(prior)
+        # An object that has lost a file is no arrival, although it was stored a moment ago.
+        lost = {*ids[::40], ids[-1]}
+        sites.python.remove(lost)
         for one in prior:
             orthanc.request("POST", "instances", body=encoded(one))
     # The priors are only in the clouds, and the daemon fetches arrivals from now on.
@@ -105,9 +107,9 @@ def test_a_prior_appears_in_half_of_the_time_of_ohif(lab, options, chromium):
     ours = []
     for number in range(ROUNDS):
         cached = cache_bytes(sites)
-        assert cached < (2 * number + 0.5) * series_bytes, "the prior is in the cache too early"
+        assert cached < (2 * number + 0.1) * series_bytes, "the prior is in the cache too early"
         sites.upload(visit(volume, number, "20260301"))
-        enough = cached + 1.99 * series_bytes
+        enough = cached + (2 - len(lost) / len(ids)) * series_bytes
         wait_for("both series in the cache", lambda n=enough: cache_bytes(sites) > n, pause=1)
         patient = sites.api("GET", f"cases?patient=P{number}")["cases"][0]["patient_id"]
         ours.append(time_page(page, link.split("#")[0], patient))
