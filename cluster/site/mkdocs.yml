@@ -72,10 +72,13 @@ nav:
       - docs/use/findings.md
       - docs/use/research.md
       - docs/use/datasets.md
+      - docs/use/volumes.md
+      - docs/use/quality.md
       - Clients/python/README.md
       - docs/use/dicomweb.md
       - docs/use/patients.md
       - docs/use/review.md
+      - docs/use/handover.md
       - docs/use/undo-and-leave.md
   - Operate:
       - docs/operate/practice.md

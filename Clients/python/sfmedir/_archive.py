@@ -18,15 +18,17 @@ from tqdm.auto import tqdm
 
 from sfmedir import _duplicates, _quality, _series, _volume
 from sfmedir._answers import Answers
+from sfmedir._datasets import Datasets
 from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
 from sfmedir._findings import Findings
+from sfmedir._handover import Handover
 from sfmedir._http import Connection, Error, checked
 from sfmedir._imports import LEVELS, digests_of, find_cohort, import_labels
 from sfmedir._patients import Patients
 from sfmedir._priors import Priors
 from sfmedir._review import Review
 from sfmedir._tables import Cases, case_table, content_of, feature_table, label_rows, read_manifest
-from sfmedir._upload import COLUMNS, Upload, digest
+from sfmedir._upload import COLUMNS, IncompleteUpload, Upload, digest
 from sfmedir._work import Place, files_in, in_batches, in_parallel, progress
 
 Named = pd.DataFrame | str | Iterable[str]
@@ -50,14 +52,6 @@ def connect(
     return Archive(Connection(url, token, authority))
 
 
-class IncompleteUpload(Error):
-    """Some files have failed or are damaged. `table` has the outcome of each file."""
-
-    def __init__(self, detail: str, table: pd.DataFrame | None = None):
-        super().__init__(detail, 400)
-        self.table = table
-
-
 class Archive:
     """Methods raise `sfmedir.Error`. They wait up to a minute for a server that restarts.
 
@@ -78,6 +72,8 @@ class Archive:
         self.priors = Priors(connection, self._id, self._table)
         self.review = Review(connection)
         self.findings = Findings(connection)
+        self.datasets = Datasets(connection, self._ids)
+        self.handover = Handover(connection, self._ids)
         self.person: dict[str, Any] = connection.retrying(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
         connection.add_stand_ins(self.person.get("stand_ins", []))
@@ -316,9 +312,10 @@ class Archive:
         return _series.fetch(self._http, self._id(id), stack=stack, allow_missing=allow_missing,
                              philips_precise=philips_precise)
 
-    def quality(self, cases: Named | None = None, key: str = "diagnosis", **filters: Any):
-        """A row for each series, the likeliest errors first: `issue` is label, copy, outlier, gap,
-        damaged or empty. `suggested` is the value of the label `key` that the pictures suggest."""
+    def quality(
+            self, cases: Named | None = None, key: str = "diagnosis", **filters: Any,
+    ) -> pd.DataFrame:
+        """Ranks all series by wrong values of the label `key`, copies, outliers and gaps."""
         ids = None if cases is None else self._ids(cases)
         return _quality.review(self._http, ids, as_query(self._filters(filters), key=key))
 
@@ -359,7 +356,9 @@ class Archive:
     def pixels(self, id: str, frame: int | None = None) -> np.ndarray:
         """The values of a frame, for CT in HU: float32, [rows][columns] or [rows][columns][3]."""
         path = f"files/{self._id(id)}/values"
-        response = self._http.request("GET", path, params=as_query({}, frame=frame, raw=True))
+        response = self._http.request("GET", path, params=as_query({}, frame=frame))
+        if json.loads(response.headers["Frame"]).get("table"):
+            response = self._http.request("GET", path, params=as_query({}, frame=frame, raw=True))
         about = json.loads(response.headers["Frame"])
         if max(about["display_width"], about["display_height"]) > 4096:
             warnings.warn("this frame may be scaled down; export the file instead", stacklevel=2)
