@@ -70,6 +70,7 @@ struct CaseRoutes {
 
   func describe() async throws -> HTTPResponse {
     var id = try context.id()
+    let omissions = try await omittedPictures(of: id)
     if [.patient, .study].contains(Subject(id)?.level) {
       id = try await context.site.mainSeries(of: id).id
     }
@@ -87,18 +88,28 @@ struct CaseRoutes {
       "labels": .list(widerLabels.map(\.json)),
       "files": .list(reply.files.map(Self.json)),
       "study": .list(study.map { CaseSummary($0).json(at: context.web, withReport: false) }),
-      "left_out": .list(try await leftOut(ofSeries: row.file.seriesID)),
+      "left_out": .list(Self.counts(of: omissions.filter { $0.seriesID == row.file.seriesID })),
     ])
   }
 
-  /// Counts the pictures of a series that a researcher does not get, by their causes.
-  private func leftOut(ofSeries id: [UInt8]) async throws -> [JSONObject] {
-    guard context.site.person.isResearcher, !id.isEmpty else { return [] }
+  /// Returns the pictures that a researcher does not get. Waits for the check of new ones.
+  private func omittedPictures(of id: [UInt8]) async throws -> [Omission] {
+    guard context.site.person.isResearcher else { return [] }
+    let site = context.site.with(purpose: .research)
     let request = ListSeriesRequest(ids: [id], withOmissions: true)
-    let omissions = try await context.site.with(purpose: .research).list(request).omissions
-      .filter { $0.cause != Omission.filesWithoutForm }
-    return Dictionary(omissions.map { ($0.cause, $0.files) }, uniquingKeysWith: +)
-      .sorted(by: <).map { ["cause": .string($0), "files": JSONValue($1)] }
+    var omissions = try await site.list(request).omissions
+    let unchecked = Set(omissions.filter { $0.reason == .unchecked }.map(\.seriesID))
+    if !unchecked.isEmpty {
+      try await site.awaitPixelCheck(of: unchecked.map { SubjectTarget(name: .id($0)) })
+      omissions = try await site.list(request).omissions
+    }
+    return omissions.filter { $0.cause != Omission.filesWithoutForm }
+  }
+
+  private static func counts(of omissions: [Omission]) -> [JSONObject] {
+    Dictionary(omissions.map { ($0.cause, $0.files) }, uniquingKeysWith: +).sorted(by: <).map {
+      ["cause": .string($0), "files": JSONValue($1)]
+    }
   }
 
   /// Returns what a viewer needs to know about a file of a series.
