@@ -186,7 +186,7 @@ def test_a_list_follows_a_corrected_diagnosis(hospital):
     expect(page.locator(".diagnosis")).to_have_text("cyst")
     settle(page)
     press(page, "Save to a list")
-    page.locator("dialog select").select_option(made)
+    page.locator("dialog select").first.select_option(made)
     expect(page.get_by_label("Title", exact=True)).to_have_value("")
     press(page, "Save")
     expect(page.locator("#notice")).to_have_text("Saved to Corrected.")

@@ -47,7 +47,8 @@ struct StudyLinkRoutes {
       throw Problem(403, "This session is too short to make a link.", advice: "Log in again.")
     }
     let body = try await context.body(keys: ["id", "recipient", "days"])
-    let named = try body.text("recipient", bytes: 1...200).withoutOuterBlanks
+    let named = try body.text("recipient", bytes: 1...200).split(whereSeparator: \.isWhitespace)
+      .joined(separator: " ")
     guard !named.isEmpty else { throw Problem(400, "'recipient' must say who gets the link.") }
     let days = body.has("days") ? try body.number("days", in: 1...Self.maximumDays) : Self.usualDays
     try await Site.retrying { try await web.siteLogins.sync() }
