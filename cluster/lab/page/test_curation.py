@@ -83,7 +83,8 @@ def test_a_dropped_series_scrolls_together_with_its_result(hospital):
 @pytest.mark.parametrize("patient, stated, spacing, wanted", [
     (410, {"PixelSpacing": [2, 0.5]}, [2, 0.5], "{:.1f} mm"),
     (411, {"PixelSpacing": None}, [1, 1], "{:.0f} pixels (no spacing)"),
-    (412, {"PixelSpacing": None, "ImagerPixelSpacing": [3, 3]}, [3, 3], "{:.1f} mm (at the detector)")])
+    (412, {"PixelSpacing": None, "ImagerPixelSpacing": [3, 3]}, [3, 3],
+     "{:.1f} mm (at the detector)")])
 def test_the_ruler_states_no_false_millimetres(hospital, patient, stated, spacing, wanted):
     path = write_ct(hospital.folder / "spacing.dcm", patient, 0, **stated)
     stored = hospital.db.upload(path)
