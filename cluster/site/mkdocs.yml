@@ -67,14 +67,18 @@ nav:
       - docs/start/non-goals.md
   - Use:
       - docs/use/page.md
+      - docs/use/priors.md
       - docs/use/search.md
       - docs/use/findings.md
       - docs/use/research.md
       - docs/use/datasets.md
+      - docs/use/volumes.md
+      - docs/use/quality.md
       - Clients/python/README.md
       - docs/use/dicomweb.md
       - docs/use/patients.md
       - docs/use/review.md
+      - docs/use/handover.md
       - docs/use/undo-and-leave.md
   - Operate:
       - docs/operate/practice.md

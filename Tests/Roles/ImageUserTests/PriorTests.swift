@@ -79,10 +79,16 @@ import Testing
       try await store(fixture, patient: 1, year: 2024, part: "KNEE"),
       try await store(fixture, patient: 2, year: 2025),
     ]
-    try await user.watch.ask(user.master, fixture.options)
+    func fetchArrivals() async throws {
+      try await user.watch.ask(user.master, fixture.options)
+      await user.arrivals.fetch(unchangedSince: .now, at: user)
+    }
+    try await fetchArrivals()
+    for object in earlier {
+      await user.cache.remove(try #require(ObjectID(object.record.objectID)))
+    }
     try await store(fixture, patient: 1, year: 2026)
-    try await user.watch.ask(user.master, fixture.options)
-    await user.arrivals.fetch(unchangedSince: .now, at: user)
+    try await fetchArrivals()
     #expect(earlier.map { $0.fileIDs.count(where: user.cache.hasContent) } == [6, 0, 0])
   }
 }
@@ -94,12 +100,10 @@ import Testing
     -> (millimetres: Double, isSure: Bool)
   {
     let pictures = (own + other).map(look)
-    return LevelMatcher(
-      own, other.map { $0 + 100 },
-      measures: [
-        { zip(pictures[$0], pictures[$1]).reduce(0) { $0 + ($1.0 - $1.1) * ($1.0 - $1.1) } }
-      ]
-    ).best()
+    func distance(_ one: Int, _ other: Int) -> Double {
+      zip(pictures[one], pictures[other]).map(-).reduce(0) { $0 + $1 * $1 }
+    }
+    return LevelMatcher(own, other.map { $0 + 100 }, measures: [(1, distance)]).best()
   }
 
   /// A picture in which each organ fades in and out within 60 mm.

@@ -12,7 +12,8 @@ import { sheet } from "./lists.js";
  * @typedef {{property: string, value: string, auroc: number, predicts: boolean}} Shortcut
  * @typedef {Dataset & {cases: Parts, persons: Parts, files: number, slices: number,
  *   counts: Count[], shortcuts: Shortcut[], warnings: string[], joined_persons: number,
- *   unembedded_cases: number, left_out: {cases: number, text: string}[]}} Card
+ *   unembedded_cases: number, dropped: number, present_digest: string,
+ *   left_out: {cases: number, text: string}[]}} Card
  */
 
 /** @type {(keyof Parts)[]} */
@@ -178,7 +179,9 @@ function omissions(card) {
     h(
       "section.ds-section",
       h("h3", "Near copies"),
-      h("p", `${together} had to stay with others, for a near copy or a proposed merge.`),
+      card.joined_persons > 0
+        ? h("p", `${together} stay with others, for a possible copy or a proposed merge.`)
+        : h("p", "None was found among different patients."),
       card.unembedded_cases > 0 &&
         h("p.muted", `${plain} had no embedding, so their mirrored or cut copies may be missed.`),
     ),
@@ -188,7 +191,8 @@ function omissions(card) {
 /** @param {Card} card */
 async function cite(card) {
   const text = `${reference(card)}, frozen on ${day(card.frozen_at)}, SHA-256 ${card.digest}`;
-  await navigator.clipboard.writeText(text);
+  const rest = `; without ${counted(card.dropped, "case")}, SHA-256 ${card.present_digest}`;
+  await navigator.clipboard.writeText(text + (card.dropped ? rest : ""));
   notify("The citation is copied.");
 }
 
@@ -196,7 +200,7 @@ async function cite(card) {
 function askToDelete(set) {
   const text =
     "Nobody can load it again, and the removed files that only this set has kept will expire. " +
-    "This cannot be undone.";
+    "A later version forgets its split. This cannot be undone.";
   ask(`Delete ${reference(set)}?`, h("p", text), "Delete", async () => {
     await request("DELETE", `datasets/${reference(set)}`);
     location.hash = "#datasets";
@@ -215,7 +219,7 @@ export function askToFreeze(text, filters, resolve) {
   const split = h("input", { maxLength: 20, placeholder: "70,15,15" });
   const pseudonymised = h("input", { type: "checkbox" });
   const fields = [
-    field("Name: letters, digits, - _ and .", name),
+    field("Name, without spaces", name),
     h("div.pair", field("Stratify by the label", target), field("Train, validation, test", split)),
     !session.isResearcher() &&
       h("label.check", pseudonymised, "Pseudonymised, so that researchers can read it"),
