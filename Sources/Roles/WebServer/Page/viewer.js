@@ -451,7 +451,9 @@ export class Viewer {
 
   measure(from, to) {
     const { viewport } = this;
-    viewport.ruler = new Ruler(viewport.inside(from), viewport.inside(to));
+    // A position beside a tile would lie in another slice.
+    const held = (end) => (viewport.picture.mosaic ? viewport.inside(end) : end);
+    viewport.ruler = new Ruler(held(from), held(to));
     viewport.draw();
   }
 }
