@@ -42,10 +42,24 @@ package struct TeachingNotes: Sendable {
   package func admits(_ text: String, on file: [UInt8]?) -> Bool {
     let own = file.map { patients[$0] } ?? patients.values.flatMap { $0 }
     guard let own, !own.contains(where: { $0.namesPatient(text) }) else { return false }
-    let sentences = (text + " ").replacing(". ", with: "\n").split(whereSeparator: \.isNewline)
-      .filter { !$0.allSatisfy(\.isWhitespace) }
-    if sentences.allSatisfy({ Diagnosis.isKnown(String($0)) }) { return true }
+    if Self.sentences(in: text).allSatisfy({ Diagnosis.isKnown($0) }) { return true }
     return isApproved && telling.isDisjoint(with: Self.words(in: text))
+  }
+
+  /// Splits a text at its lines and full stops, but not beside a number, as in a date.
+  private static func sentences(in text: String) -> [String] {
+    var sentences: [String] = []
+    let lines: String = (text + " ").replacing(". ", with: "\n")
+    for line in lines.split(whereSeparator: \.isNewline) {
+      guard let first = line.first(where: { !$0.isWhitespace }) else { continue }
+      let last: Character? = sentences.last?.last(where: { $0.isLetter || $0.isNumber })
+      if !sentences.isEmpty, first.isNumber || last?.isNumber == true {
+        sentences[sentences.count - 1] += ". " + String(line)
+      } else {
+        sentences.append(String(line))
+      }
+    }
+    return sentences
   }
 
   /// Returns the words of a text in a form that is equal for the usual spellings of a name.

@@ -15,6 +15,7 @@ import Testing
 
   @Test(arguments: [
     ("Pneumothorax. Pleural effusion.", true, true), ("Crohn disease", true, true),
+    ("Pneumothorax 18. 4. 25", false, true),
     ("Our caretaker's wife", false, true), ("Mr MUELLER again", false, false),
     ("formerly Zobel", false, false), ("seen on 17 March 2026", false, false),
     ("compare with Rita", false, false), ("see 88120", false, false), ("ask Quast", false, false),

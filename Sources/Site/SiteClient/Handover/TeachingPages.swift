@@ -42,8 +42,10 @@ package struct TeachingPages: BrowsableExport {
   ) async throws {
     plan = try await Export(
       .list(list), pseudonymised: true, maximumFiles: maximumFiles, at: site, waiting: waiting)
+    let approval = "approved the notes of the list \(list.listID.hex) for teaching pages"
+    let audited = approvesNotes ? site.with(reason: approval) : site
+    var named = try await audited.series(of: list.entries.map(\.fileID)).compactMap(\.central)
     // The entry of a series has the patient's aliases, and that of a file the file's own values.
-    var named = try await site.series(of: list.entries.map(\.fileID)).compactMap(\.central)
     let centrals = try await site.series(of: named.map(\.seriesID)).compactMap(\.central)
     let records = Dictionary(centrals.map { ($0.seriesID, $0.patient) }) { $1 }
     for index in named.indices { named[index].patient = records[named[index].seriesID] ?? nil }
