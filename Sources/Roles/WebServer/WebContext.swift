@@ -20,7 +20,7 @@ final class WebContext: Sendable {
   let usage = Locked(Usage())
   let running = ConcurrencyLimiter(
     name: "requests of one person", places: Dispatcher.maximumOfPerson, queueLimit: 224)
-  let visits = ConcurrencyLimiter(name: "requests of one study link", places: 4, queueLimit: 32)
+  let visits = ConcurrencyLimiter(name: "requests of one study link", places: 4, queueLimit: 96)
   /// Allows one check of a study link's code at a time, because this server has one count for each.
   let codes = AdmissionGate(name: "codes of study links", places: 1, bytes: 1, queueLimit: 64)
   /// Limits the memory for JSON bodies.

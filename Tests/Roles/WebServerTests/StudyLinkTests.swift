@@ -80,7 +80,9 @@ import Testing
     #expect(await ask(by: session).status == 403)
     try await allowLinks()
     #expect(await ask(by: session, days: 31).status == 400)
-    #expect(await ask(for: "Mrs anna1 ALBERS b", by: session).json["recipient"] == "the patient")
+    for (given, kept) in [("ALBERS", "the patient"), ("Roth, for Albers", "Roth, for [patient]")] {
+      #expect(await ask(for: given, by: session).json.string("recipient") == kept)
+    }
     #expect(try await ask(by: site.logIn(by: site.link(hours: 1))).status == 403)
     #expect(try await ask(by: site.logIn(by: site.link("researcher"))).status == 403)
     await site.stop()
@@ -135,6 +137,26 @@ import Testing
     let events = [site, second].flatMap { $0.network.audit.events }
     #expect(events.count { $0.action == "refused the code of a study link" } == 10)
     for server in [site, second] { #expect(await enter(link.code, link, at: server).status == 403) }
+    for server in [site, second] { await server.stop() }
+  }
+
+  @Test func earlierSettingsBringBackNoTryNoLinkAndNoPermission() async throws {
+    let link = try await makeLink()
+    let second = try WebFixture(daemons: site.daemons, node: "web-2")
+    let earlier = site.daemons.state.withLock { $0.settings }
+    for _ in 0..<10 {
+      #expect(await enter(link.wrongCode, link).status == 403)
+      site.daemons.state.withLock { $0.settings = earlier }
+    }
+    try site.restart()
+    #expect(await enter(link.code, link).status == 403)
+    try await second.web.siteLogins.sync()
+    try await allowLinks([])
+    try await second.web.siteLogins.sync()
+    site.daemons.state.withLock { $0.settings = earlier }
+    #expect(await enter(link.code, link, at: second).status == 404)
+    try await second.web.siteLogins.sync()
+    #expect(!second.web.logins.allowsStudyLinks)
     for server in [site, second] { await server.stop() }
   }
 

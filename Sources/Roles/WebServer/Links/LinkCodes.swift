@@ -44,10 +44,12 @@ struct LinkCodes {
     // Only this server writes this entry, so no count overwrites another.
     let name = sha256(link.digest + web.identity.node.utf8)
     let before = web.logins.wrongCodes(of: link).first { $0.digest == name }?.wrongCodes ?? 0
+    let counted = WebLogin(
+      kind: .wrongCodes, digest: name, endsAt: link.endsAt, parent: link.digest,
+      wrongCodes: before + 1)
     func setting(_ count: UInt32) -> SiteSetting {
-      let entry = WebLogin(
-        kind: .wrongCodes, digest: name, endsAt: link.endsAt, parent: link.digest, wrongCodes: count
-      )
+      var entry = counted
+      entry.wrongCodes = count
       return count == 0 ? SiteSetting(id: SiteSetting(login: entry).id) : SiteSetting(login: entry)
     }
     try await sync([setting(before + 1)])
@@ -57,6 +59,7 @@ struct LinkCodes {
       count <= Self.maximumWrong
       && constantTimeEqual(Self.digest(of: code, secret: secret), link.studyLink?.codeDigest ?? [])
     guard isRight || count > Self.maximumWrong else {
+      try await web.logins.change { logins, _ in logins.ownWrongCodes[link.digest] = counted }
       return .wrong(triesLeft: Self.maximumWrong - count)
     }
     // A failure leaves one try too few, which is safe.

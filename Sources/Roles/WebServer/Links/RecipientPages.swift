@@ -1,6 +1,5 @@
 import Base
 import HTTP
-import Messages
 import SiteClient
 
 /// The words that the recipient of a study link reads. Before the code they name nobody.
@@ -45,13 +44,13 @@ enum RecipientPages {
   }
 
   /// Returns the part of a study's page that offers its originals.
-  static func offer(at path: String, bytes: UInt64, of link: WebLogin) -> Markup {
-    let end = StudyPage.plainDate(String(timeText(link.end).prefix(10).filter(\.isNumber)))
+  static func offer(at path: String, bytes: UInt64, until time: Timestamp) -> Markup {
+    let end = StudyPage.plainDate(String(timeText(time).prefix(10).filter(\.isNumber)))
     return """
       <section class="box">
       <form class="row" method="post" action="\(path)/close">
-      <p class="gap">This link ends on \(end). To keep the images, or to give them to a doctor, \
-      download them: one ZIP file of \(max(1, bytes / 1_000_000)) MB or more.</p>
+      <p class="gap">This link may end on \(end). To keep the images, or to give them to a \
+      doctor, download them: one ZIP file of \(max(1, bytes / 1_000_000)) MB or more.</p>
       <a class="button primary" href="\(path)/download">Download</a>
       <button>Close</button>
       </form>

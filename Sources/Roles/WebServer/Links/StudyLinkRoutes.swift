@@ -11,8 +11,6 @@ struct StudyLinkRoutes {
 
   private static let usualDays: UInt64 = 7
   private static let maximumDays: UInt64 = 30
-  /// The recipient in place of the patient's name, which no erasure could take out of the audit.
-  private static let patient = "the patient"
 
   private var web: WebContext { context.web }
   private var own: [WebLogin] {
@@ -63,7 +61,7 @@ struct StudyLinkRoutes {
     let code = LinkCodes.newCode()
     var link = WebLogin(
       kind: .studyLink, digest: sha256(Array(secret.utf8)), person: maker.uri, title: login.title,
-      name: Self.isPatient(named, of: central) ? Self.patient : named,
+      name: Self.withoutPatient(named, of: central),
       endsAt: (web.logins.now + Duration.days(Int(days))).milliseconds, keyDigest: login.keyDigest,
       isService: login.isService)
     link.studyLink = StudyLink(
@@ -127,16 +125,26 @@ struct StudyLinkRoutes {
     return series
   }
 
-  private static func isPatient(_ recipient: String, of file: FileEntry) -> Bool {
-    func words(_ text: String) -> Set<Substring> {
-      Set(PatientTraits(name: text, birthDate: "", sex: "").nameKey.split(separator: " "))
+  /// Returns a recipient without the patient's names and ids, which no erasure could take out of
+  /// the audit.
+  private static func withoutPatient(_ recipient: String, of file: FileEntry) -> String {
+    func keys(_ text: String) -> [Substring] {
+      PatientTraits(name: text, birthDate: "", sex: "").nameKey.split(separator: " ")
+        .filter { $0.count > 1 }
     }
-    let names =
-      [file.metadata?.dicom?.patientName ?? ""] + (file.patient?.aliases.map(\.name) ?? [])
-    let stated = words(recipient)
-    return names.map(words).contains {
-      !$0.isEmpty && $0.intersection(stated).count >= min(2, $0.count)
+    let aliases: [PatientAlias] =
+      [PatientAlias(statedIn: file.metadata ?? FileMetadata())] + (file.patient?.aliases ?? [])
+    let telling = Set(aliases.flatMap { keys($0.name) + keys($0.id) })
+    let mark = "[patient]"
+    var words: [String] = []
+    for word in recipient.split(separator: " ").map({ String($0) }) {
+      if telling.isDisjoint(with: keys(word)) {
+        words.append(word)
+      } else if words.last != mark {
+        words.append(mark)
+      }
     }
+    return words == [mark] ? "the patient" : words.joined(separator: " ")
   }
 
   private func json(_ link: WebLogin) -> JSONObject {

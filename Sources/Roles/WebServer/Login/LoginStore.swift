@@ -35,8 +35,10 @@ final class LoginStore: Sendable {
 
   /// Returns the entries in which the servers count the wrong codes of a study link.
   func wrongCodes(of link: WebLogin) -> [WebLogin] {
-    logins.withLock { $0.wrongCodes[link.digest] ?? [] }
+    logins.withLock { $0.wrongCodeCounts(of: link) }
   }
+
+  func certainEnd(of link: WebLogin) -> Timestamp { logins.withLock { $0.certainEnd(of: link) } }
 
   var sharesSessions: Bool {
     get { logins.withLock { $0.sharesSessions } }

@@ -17,6 +17,7 @@ struct Logins {
   /// The most study links of a site. With their counts of wrong codes, they leave room for tokens
   /// among its settings.
   static let maximumStudyLinks = 1000
+  private static let maximumStudyLinksOfPerson = 200
   private static let maximumLogins = 20_000
   /// The number of settings up to which sessions are shared. It leaves room for tokens among the
   /// 4,096 settings of a site.
@@ -26,7 +27,10 @@ struct Logins {
   /// The officers' permission for study links, or empty. A link lasts only under its own.
   private(set) var linkPermission: [UInt8] = []
   /// The servers' counts of wrong codes, by the digests of their study links.
-  private(set) var wrongCodes: [[UInt8]: [WebLogin]] = [:]
+  private var wrongCodes: [[UInt8]: [WebLogin]] = [:]
+  /// This server's own counts, by the same digests. They hold if the settings return to an earlier
+  /// state.
+  var ownWrongCodes: [[UInt8]: WebLogin] = [:]
   /// Whether the site has other web servers, which need the links and sessions too.
   var sharesSessions = false
   private let idleTimeout: Duration
@@ -46,6 +50,8 @@ struct Logins {
         revocations[login.digest] = login
       } else if login.kind == .lastLogin {
         lastLogins[login.name] = login
+      } else if login.kind == .wrongCodes {
+        ownWrongCodes[login.parent] = login
       } else {
         entries[login.digest] = login
       }
@@ -53,12 +59,29 @@ struct Logins {
   }
 
   var state: WebState {
-    WebState(
-      provider: provider,
-      logins: (Array(entries.values) + Array(revocations.values) + Array(lastLogins.values)).sorted
-      {
-        $0.digest.lexicographicallyPrecedes($1.digest)
-      }, linkPermission: linkPermission)
+    var all = Array(entries.values)
+    all += revocations.values
+    all += lastLogins.values
+    all += ownWrongCodes.values
+    all.sort { $0.digest.lexicographicallyPrecedes($1.digest) }
+    return WebState(provider: provider, logins: all, linkPermission: linkPermission)
+  }
+
+  /// Returns the entries in which the servers count the wrong codes of a study link.
+  func wrongCodeCounts(of link: WebLogin) -> [WebLogin] {
+    let counts: [WebLogin] = wrongCodes[link.digest] ?? []
+    guard let own = ownWrongCodes[link.digest],
+      !counts.contains(where: { $0.digest == own.digest && $0.wrongCodes >= own.wrongCodes })
+    else { return counts }
+    return counts.filter { $0.digest != own.digest } + [own]
+  }
+
+  /// Returns the time until which a study link lasts even if its maker does not log in again.
+  func certainEnd(of link: WebLogin) -> Timestamp {
+    if link.isService { return link.end }
+    let present: Timestamp = lastLogins[link.holder]?.end ?? link.creation
+    let week: Timestamp = link.creation + Self.maximumAbsence
+    return min(link.end, link.parent.isEmpty ? max(present, week) : present)
   }
 
   /// Takes tokens, study links and provider from the site's settings, and applies new revocations.
@@ -102,7 +125,13 @@ struct Logins {
       remove { !$0.isInSettings && $0.keyDigest.isEmpty }
     }
     provider = admitted
+    changes += adoptLinkPermission(in: states, at: now)
     changes += adoptStudyLinks(in: states, revokedKeys: revokedKeys, at: now)
+    // A link that has left the settings must not return with earlier ones.
+    for link in cached.values
+    where link.kind == .studyLink && link.isShared && entries[link.digest] == nil {
+      noteRevocation(of: link)
+    }
     let room = sharesSessions ? max(0, Self.settingsForSessions - settings.count) : 0
     for var login in entries.values.filter({ !$0.isInSettings && isValid($0, at: now) }).prefix(
       room)
@@ -118,12 +147,26 @@ struct Logins {
     return changes + news.map(SiteSetting.init(login:))
   }
 
+  /// Takes the permission for study links from the settings, unless it has ended before. Returns
+  /// the change that deletes it then.
+  private mutating func adoptLinkPermission(in states: [WebState], at now: Timestamp)
+    -> [SiteSetting]
+  {
+    let stated: [UInt8] = states.first { !$0.linkPermission.isEmpty }?.linkPermission ?? []
+    if !linkPermission.isEmpty, stated != linkPermission {
+      let end: Timestamp = now + Duration.days(400)
+      noteRevocation(of: WebLogin(digest: sha256(linkPermission), endsAt: end.milliseconds))
+    }
+    let hasEnded = !stated.isEmpty && revocations[sha256(stated)] != nil
+    linkPermission = hasEnded ? [] : stated
+    return hasEnded ? [SiteSetting(linkPermission: [])] : []
+  }
+
   /// Takes the study links from the settings, after the tokens and the last logins on which they
   /// depend. Returns the changes that delete those which have ended.
   private mutating func adoptStudyLinks(
     in states: [WebState], revokedKeys: Set<[UInt8]>, at now: Timestamp
   ) -> [SiteSetting] {
-    linkPermission = states.first { !$0.linkPermission.isEmpty }?.linkPermission ?? []
     let all = states.flatMap(\.logins)
     // A server of an older version revokes a person or the provider, and keeps their study links.
     let people = all.filter { $0.kind == .revocation && !$0.name.isEmpty }
@@ -135,6 +178,7 @@ struct Logins {
           link.isOf(name: $0.name) && link.creation < $0.end - Self.sessionLifetime
         }
       entries[link.digest] = link
+      entries[link.digest]?.isShared = true
       if isRevoked || !isValid(link, at: now) { entries[link.digest] = nil }
     }
     wrongCodes = Dictionary(grouping: all.filter { $0.kind == .wrongCodes }, by: \.parent)
@@ -229,6 +273,10 @@ struct Logins {
         && $0.holder == login.holder
     }
     if login.kind == .studyLink {
+      let made = entries.values.count { $0.kind == .studyLink && $0.holder == login.holder }
+      guard made < Self.maximumStudyLinksOfPerson else {
+        throw Problem(409, "You have \(made) links.", advice: "Revoke one first.")
+      }
       guard entries.values.count(where: { $0.kind == .studyLink }) < Self.maximumStudyLinks else {
         throw Problem(
           409, "The site has \(Self.maximumStudyLinks) links.", advice: "Revoke one first.")
@@ -283,22 +331,26 @@ struct Logins {
     let ended = entries.values.filter(ends)
     for login in ended {
       entries[login.digest] = nil
-      guard login.isInSettings || sharesSessions else { continue }
-      if revocations.count >= Self.maximumLogins,
-        let first = revocations.values.min(by: { $0.endsAt < $1.endsAt })
-      {
-        revocations[first.digest] = nil
-      }
-      revocations[login.digest] = WebLogin(
-        kind: .revocation, digest: login.digest, person: login.person, endsAt: login.endsAt)
+      if login.isInSettings || sharesSessions { noteRevocation(of: login) }
     }
     return ended.count
+  }
+
+  private mutating func noteRevocation(of login: WebLogin) {
+    if revocations.count >= Self.maximumLogins,
+      let first = revocations.values.min(by: { $0.endsAt < $1.endsAt })
+    {
+      revocations[first.digest] = nil
+    }
+    revocations[login.digest] = WebLogin(
+      kind: .revocation, digest: login.digest, person: login.person, endsAt: login.endsAt)
   }
 
   mutating func removeEnded(at now: Timestamp) {
     entries = entries.filter { isValid($0.value, at: now) }
     revocations = revocations.filter { now < $1.end }
     lastLogins = lastLogins.filter { now < $1.end }
+    ownWrongCodes = ownWrongCodes.filter { now < $1.end }
   }
 
   func isValid(_ login: WebLogin, at now: Timestamp) -> Bool {

@@ -98,6 +98,8 @@ function askForLink(found) {
 
 /** @param {Link & {url: string, code: string}} made */
 function show({ url, code, recipient, ends_at: end }) {
+  const isLong = Date.parse(end) - Date.now() > 8 * 86_400_000;
+  const condition = isLong ? ", if you log in at least every 7 days" : "";
   const grouped = code.replace(/^(\d{4})/, "$1 ");
   /** @type {(what: string, text: string) => HTMLElement} */
   const copy = (what, text) =>
@@ -107,7 +109,7 @@ function show({ url, code, recipient, ends_at: end }) {
     });
   const node = dialog(
     `The link for ${recipient}`,
-    h("p", `It works until ${day(end)}. Link and code are shown only now.`),
+    h("p", `It works until ${day(end)}${condition}. Link and code are shown only now.`),
     h("p", h("b", "1. Send the link"), ", for example by e-mail."),
     h("div.handover-secret", h("pre", url), copy("link", url)),
     h("p", h("b", "2. Pass the code on separately"), ", by telephone or on paper."),
