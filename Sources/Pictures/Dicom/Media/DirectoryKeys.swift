@@ -110,12 +110,13 @@ extension DirectoryKeys {
         type: "SPECTROSCOPY",
         required: dated + points + [.imageType, .numberOfFrames, .rows, .columns],
         copied: [DicomTag(0x0008, 0x9092, .sq)])
-    case (9, _): return Self(type: "WAVEFORM", required: dated)
-    case (11, _), (131, _):
+    case (11, _), (131, _), (9, 100):
       let created = [DicomTag(0x0070, 0x0082, .da), DicomTag(0x0070, 0x0083, .tm)]
       return Self(
-        type: "PRESENTATION", required: created + [.instanceNumber, label], present: described,
+        type: family == 9 ? "WF PRESENTATION" : "PRESENTATION",
+        required: created + [.instanceNumber, label], present: described,
         copied: [.referencedSeries, DicomTag(0x0070, 0x0402, .sq)])
+    case (9, _): return Self(type: "WAVEFORM", required: dated)
     case (66, 0): return Self(type: "RAW DATA", required: dated)
     case (66, 1), (66, 3): return labelled("REGISTRATION")
     case (66, 2): return labelled("FIDUCIAL")

@@ -124,10 +124,12 @@ struct RecipientRoutes {
           let side = $0.request(among: slides.count).side
           return "\(secret)/pictures/\($0.file.bytes.hex)/\($0.frame)/\(side)"
         }
-        page.add(series.row, sources: sources, of: slides.count)
+        let reports = try await HandedReports(of: series, at: context.site)
+        page.add(series.row, sources: sources, of: slides.count, reports: reports)
       }
       let offer = RecipientPages.offer(
-        at: Self.path(of: secret), bytes: all.reduce(0) { $0 + $1.row.series.bytes }, of: link)
+        at: Self.path(of: secret), bytes: all.reduce(0) { $0 + $1.row.series.bytes },
+        until: web.logins.certainEnd(of: link))
       // After a merge, the other patient's name is not the recipient's business.
       let isMerged = all[0].row.file.patientID != link.studyLink?.patientID
       return RecipientPages.response(page.bytes(originals: offer, namesAsInFiles: isMerged))

@@ -105,7 +105,8 @@ package struct Media: BrowsableExport {
       let drawn = try await zip.addPictures(
         shown.map { $0.request(among: slides.count) }, in: "pictures/\(number + 1)", from: site
       ).compactMap { $0?.path }
-      page.add(series.row, sources: drawn, of: slides.count)
+      let reports = try await HandedReports(of: series, at: site)
+      page.add(series.row, sources: drawn, of: slides.count, reports: reports)
       counts.ids.formUnion(series.files.flatMap(\.subjectIDs))
       counts.pictures += drawn.count
       counts.undrawn += shown.count - drawn.count
@@ -125,6 +126,8 @@ package struct Media: BrowsableExport {
 
   /// Copies the originals, and collects their DICOMDIR.
   private struct FileWriter {
+    typealias Start = (header: GetFileHeader, bytes: [UInt8])
+
     let zip: ZipStream
     let site: Site
     private(set) var directory = MediaDirectory()
@@ -164,32 +167,42 @@ package struct Media: BrowsableExport {
       let stream = FileStream(wanted, from: site)
       for (file, (id, converts)) in Swift.zip(files, wanted) {
         try zip.proceed()
-        let header: GetFileHeader
-        do { header = try await stream.next() } catch let error as RPCError
-          where converts && error.reason == .cannotConvert
-        {
-          let single = FileStream([(id, false)], from: site)
-          try await copy(file, try await single.next(), from: single, isConverted: false)
+        let start: Start
+        do { start = try await Self.start(ofNextIn: stream) } catch let error as RPCError {
+          // Alone, the file gets its own error or another daemon.
+          let stillConverts = converts && error.reason != .cannotConvert
+          let single = FileStream([(id, stillConverts)], from: site)
+          let again = try await Self.start(ofNextIn: single)
+          try await copy(file, again, from: single, isConverted: stillConverts)
           await single.finish()
           continue
         }
-        try await copy(file, header, from: stream, isConverted: converts)
+        try await copy(file, start, from: stream, isConverted: converts)
       }
       await stream.finish()
     }
 
+    /// Moves on to the next file, and peeks at the attributes of a DICOM file.
+    private static func start(ofNextIn stream: FileStream) async throws -> Start {
+      let header = try await stream.next()
+      guard header.metadata?.dicom != nil else { return (header, []) }
+      if let bytes = try await stream.header(maximumBytes: Media.headerBytes) {
+        return (header, bytes)
+      }
+      let bytes = try await stream.peek(Media.headerBytes)
+      return (header, bytes)
+    }
+
     private mutating func copy(
-      _ file: FileEntry, _ header: GetFileHeader, from stream: FileStream, isConverted: Bool
+      _ file: FileEntry, _ peeked: Start, from stream: FileStream, isConverted: Bool
     ) async throws {
+      let (header, start) = peeked
       var path: String?
       var newStart: (bytes: [UInt8], replaces: Int) = ([], 0)
       // A reader of media may give up at the first listed file that it cannot parse.
       let isDamaged = file.metadata?.damage.isEmpty == false
       if isDamaged { damagedFiles += 1 }
       if file.metadata?.dicom != nil, !isDamaged {
-        let limit = Media.headerBytes
-        var start = try await stream.header(maximumBytes: limit) ?? []
-        if start.isEmpty { start = try await stream.peek(limit) }
         if let object = try? DicomObject(prefix: start) {
           path = directory.add(object, ofPatient: file.patientID.hex)
           if path != nil, let bytes = object.headerForMedia(replacingThatOf: start) {

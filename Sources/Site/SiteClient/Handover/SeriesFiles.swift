@@ -79,7 +79,12 @@ extension Export {
     if let id = missing.first {
       throw RPCError(.aborted, "\(id.hex) was removed or withheld during the export")
     }
-    return SeriesFiles.all(of: files)
+    let all = SeriesFiles.all(of: files)
+    let whole = Set(page.filter { $0.named == nil && !isPseudonymised }.map(\.series))
+    for one in all where whole.contains(one.row.id) && one.files.count < one.row.series.files {
+      throw RPCError(.aborted, "the series \(one.row.id.hex) was listed without some of its files")
+    }
+    return all
   }
 }
 

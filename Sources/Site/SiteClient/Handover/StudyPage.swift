@@ -5,7 +5,9 @@ import Messages
 /// The page on which a patient or a colleague sees studies: the index of media, and what a link
 /// opens. It has pictures and reports, and no labels.
 package struct StudyPage {
-  private var studies: [[(row: CaseSummary, figure: Markup?)]] = []
+  private typealias Series = (row: CaseSummary, figure: Markup?, reports: HandedReports)
+
+  private var studies: [[Series]] = []
   private let pictureFailure: String
 
   /// The most pictures of one series. A longer series is thinned out.
@@ -40,7 +42,9 @@ package struct StudyPage {
   /// - Parameters:
   ///   - sources: the addresses of its pictures.
   ///   - total: the number of its frames.
-  package mutating func add(_ row: CaseSummary, sources: [String], of total: Int) {
+  package mutating func add(
+    _ row: CaseSummary, sources: [String], of total: Int, reports: HandedReports
+  ) {
     if studies.last?.first?.row.file.studyID != row.file.studyID { studies.append([]) }
     var figure: Markup?
     if total > 0 {
@@ -53,7 +57,7 @@ package struct StudyPage {
       figure =
         sources.isEmpty ? "<p><b>\(name)</b><br>A browser cannot show these.</p>" : stack.markup
     }
-    studies[studies.count - 1].append((row, figure))
+    studies[studies.count - 1].append((row, figure, reports))
   }
 
   /// Returns the page.
@@ -78,18 +82,16 @@ package struct StudyPage {
     return content.page(titled: "Medical images")
   }
 
-  private static func section(_ study: [(row: CaseSummary, figure: Markup?)], person: String)
-    -> Markup
-  {
+  private static func section(_ study: [Series], person: String) -> Markup {
     let rows = study.map(\.row)
     let kinds = study.filter { $0.figure != nil }.map(\.row.plainModality).distinct
     let titles =
       rows.map(\.dicom.studyDescription) + [kinds.joined(separator: ", "), "Examination"]
     let isShifted = rows[0].metadata.pseudonymised
     let date = isShifted ? "" : plainDate(rows[0].dicom.studyDate)
-    let reports = rows.compactMap { $0.series.labels[Label.report] }.distinct
-    // The text of a report's own series may include the study's report.
-    let whole = reports.filter { one in !reports.contains { $0 != one && $0.contains(one) } }
+    let whole: [String] = study.flatMap { $0.reports.texts }.distinct
+    let hasDraft = study.contains { $0.reports.hasDraft }
+    let draft: Markup = "<p>A report is not final yet, and is not shown here.</p>"
     let documents = study.count { $0.figure == nil }
     let further: Markup = """
       <p class="muted">The original files also have \(documents) \
@@ -102,6 +104,7 @@ package struct StudyPage {
       <p class="muted">\([person, date].distinct.joined(separator: " · "))</p>
       </header>
       \(whole.map { Markup("<div><h3>Report</h3>\n<p class=\"text\">\($0)</p></div>\n") })
+      \(draft.only(if: hasDraft))
       <div class="grid">
       \(study.compactMap(\.figure))
       </div>
