@@ -13,6 +13,7 @@ from playwright.sync_api import expect
 
 import sfmedir
 from cluster.lab.dicom.sites import Sites
+from cluster.lab.dicom.test_reports import LONG, result
 from cluster.lab.harness import HOST, free_port, wait_for
 from cluster.lab.priors.test_media import MARKUP, person, referenced, slices, store, unpacked
 
@@ -185,6 +186,31 @@ def test_a_link_follows_a_merge_and_ends_with_a_move_an_objection_or_an_erasure(
     clinic.cluster.command("rm", "--erase", "--patient", ids[5])
     assert ria.statuses() == {404}
     assert "Stein" not in str(clinic.api("GET", "links"))
+
+
+def test_a_link_has_only_the_final_reports_of_its_own_study(clinic):
+    who = person() | {"AccessionNumber": "HAND-1"}
+    study = store(clinic, slices(who, 1))
+    visitor = Visitor(clinic.python.handover.link(study, "the patient"))
+
+    def pages():
+        archive = zipfile.ZipFile(io.BytesIO(visitor.http.get(f"{visitor.url}/download").content))
+        return [visitor.http.get(visitor.url).text, archive.read("index.html").decode()]
+
+    def report(text, status):
+        [path] = clinic.write({"result.hl7": result("HAND-1", text, status=status)})
+        clinic.cluster.command("label", "--import", path)
+
+    patient = clinic.api("GET", f"cases/{study}")["case"]["patient_id"]
+    clinic.cluster.command("label", patient, "report=Psychiatric history.")
+    report("Perhaps a tumour.", "P")
+    joined = clinic.api("GET", f"cases/{study}")["case"]["report"]
+    assert "Psychiatric" in joined and "tumour" in joined
+    for page in pages():
+        assert "not final yet" in page and not re.search("Psychiatric|tumour", page)
+    report(f"{LONG}A harmless cyst.", "F")
+    for page in pages():
+        assert "A harmless cyst.</p>" in page and not re.search("Psychiatric|not final", page)
 
 
 def test_a_link_ends_with_its_makers_right_and_when_officers_say_so(clinic):

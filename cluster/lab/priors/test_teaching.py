@@ -8,6 +8,7 @@ from PIL import Image
 from playwright.sync_api import expect
 
 from cluster.lab.dicom.sites import Sites
+from cluster.lab.harness import wait_for
 from cluster.lab.priors.test_media import MARKUP, person, slices, unpacked
 
 LUNG = {"RescaleSlope": 1, "RescaleIntercept": -1024, "WindowCenter": -600, "WindowWidth": 1500}
@@ -95,6 +96,10 @@ def test_pages_have_the_views_in_order_and_nothing_that_names_anybody(lab, clini
     assert (summary["left_out_cases"], summary["left_out_notes"]) == (2, 4)
     with pytest.warns(UserWarning, match="2 cases, and 3 titles"):
         approved = clinic.python.handover.pages(made, lab.folder() / "course.zip", notes=True)
+    wait_for(
+        "the approval in the audit",
+        lambda: f"notes of the list {made}" in str(clinic.run("admin", "audit")[1]),
+    )
     for folder in [unpacked(lab, file), unpacked(lab, approved)]:
         assert sorted({path.suffix for path in folder.rglob("*.*")}) == [".html", ".jpg"]
         text = "".join(path.read_text() for path in folder.glob("*.html"))
