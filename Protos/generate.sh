@@ -11,8 +11,8 @@ if ! command -v protoc-c >/dev/null; then
   echo "generate.sh: protoc-c is missing; run cluster/install-dependencies.sh" >&2
   exit 1
 fi
-archive=(common rpc health daemon keys archive trust journal kce scs operations retention datasets mcs
-  patients review gate versions findings priors mo mu pacs web reader raft audit)
+archive=(common rpc health daemon keys archive trust journal kce scs operations retention datasets
+  mcs patients review gate versions findings priors mo mu pacs web reader raft audit)
 learning=(federation participant)
 unpruned=$(mktemp -d)
 trap 'rm -r "$unpruned"' EXIT

@@ -25,7 +25,7 @@ import Testing
           $0, patient: patient,
           [
             .studyUID: uid, .seriesUID: uid + ".1", .instanceUID: "\(uid).1.\($0)", .bodyPart: part,
-            .studyDate: "\(year)0301",
+            .studyDate: "\(year)0301", .seriesDescription: "T1",
             DicomTag(0x0020, 0x0037, .ds): isFeetFirst ? "-1\\0\\0\\0\\1\\0" : "1\\0\\0\\0\\1\\0",
             DicomTag(0x0020, 0x0032, .ds): "0\\0\\\(origin + 20 * $0)",
           ])

@@ -128,6 +128,11 @@ import Testing
     #expect(found.priors.map(\.differences) == [["region judged by the pictures"]])
   }
 
+  @Test func oneDescriptionDoesNotOutweighTwoBodyParts() async {
+    let knee = series(1, study: 1, "brain protocol", of: "KNEE")
+    #expect(await chosen(series(2, study: 2, "brain protocol", of: "HEAD"), knee) == [])
+  }
+
   @Test func aNamesakeOrACandidateForAMergeGivesNoPrior() async {
     let other = id(0xC0, 2)
     let current = series(2, study: 2) {

@@ -8,6 +8,8 @@ package struct BodyRegions: Sendable, Equatable {
   /// The stated regions with those that the series may show too. Body Part Examined has room for
   /// only one region of a scan from the neck to the pelvis.
   package let possible: Set<String>
+  /// The regions that Body Part Examined names.
+  package let examined: Set<String>
 
   /// Whether the body has each stated region twice, so that the side matters.
   package var isPaired: Bool { !stated.isEmpty && stated.isSubset(of: Self.paired) }
@@ -21,6 +23,7 @@ package struct BodyRegions: Sendable, Equatable {
     let isTelling = !part.isEmpty && !Self.vague.contains(part)
     let own = sources.first { !$0.isEmpty } ?? (isTelling ? [part.lowercased()] : [])
     stated = own
+    examined = Self.named(by: part)
     possible =
       own.isDisjoint(with: Self.trunk)
       ? own : sources.reduce(own) { $0.union($1.intersection(Self.trunk)) }

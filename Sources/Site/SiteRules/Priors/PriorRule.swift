@@ -85,6 +85,11 @@ package enum PriorRule {
       let reaches = [series, current].map(\.regions.possible)
       guard reaches.contains([]) || !reaches[0].isDisjoint(with: reaches[1]) else { return nil }
       doubt("region")
+    } else if case let parts = [series, current].map(\.regions.examined), !parts.contains([]),
+      parts[0].isDisjoint(with: parts[1])
+    {
+      // A protocol keeps its description when it is used for another region.
+      doubt("region")
     }
     let isPaired = series.regions.isPaired || current.regions.isPaired
     for aspect in [Acquisition.Aspect.sequence, .tracer, .view] + (isPaired ? [.side] : []) {
