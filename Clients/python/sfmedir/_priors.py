@@ -24,8 +24,8 @@ class Priors:
 
     `differences` has what a reader must know, such as "without contrast". `level_file_id` and
     `level_frame` name the slice that shows what the case's central slice does, or the given file
-    and `frame`. It may be far off unless `level_sure`. `level_offset_millimetres` leads from any
-    level of the case to the same place in the prior.
+    and `frame`. The id is empty if the prior does not reach that level, and may be far off unless
+    `level_sure`. `level_offset_millimetres` leads from any level of the case to that in the prior.
 
     If nothing fits, the table is empty, a warning says why, and so does `attrs["no_prior"]`.
     `others` names up to three series of the same person that take the place of the priors.

@@ -37,6 +37,7 @@ package struct LabelLedger: Codable, Sendable {
   /// The label keys that name or describe a case, and so give no classes.
   private static let ignored: Set = [
     Label.patient, Label.study, Label.report, Label.system, Label.source, Label.date, Label.words,
+    Label.measurement,
     Label.withdrawn,
   ]
 

@@ -24,6 +24,8 @@ final class PriorSender: Sendable {
     var jobs: [String: Job] = [:]
     /// The series that need not be sent again, with the time of that conclusion.
     var settled: [[UInt8]: Instant] = [:]
+    /// The series that the lists of the recent days have had, by their days.
+    var listed: [UInt32: Set<[UInt8]>] = [:]
     /// Admits studies with an old date. Without it, a migration would flood the PACS.
     var oldStudies = TokenBucket(capacity: 20, perSecond: 20.0 / 3600, at: Instant.now)
     var nextListing = Instant.now
@@ -90,9 +92,11 @@ final class PriorSender: Sendable {
     }
   }
 
-  /// The day before today in UTC, as the number YYYYMMDD.
-  private static var yesterday: UInt32 {
-    UInt32(CalendarDay(number: Int(Runtime.clock.wallMilliseconds() / 86_400_000) - 1).text) ?? 0
+  private static var yesterday: UInt32 { day(fromToday: -1) }
+
+  /// Returns a day in UTC as the number YYYYMMDD.
+  private static func day(fromToday days: Int) -> UInt32 {
+    UInt32(CalendarDay(number: Int(Runtime.clock.wallMilliseconds() / 86_400_000) + days).text) ?? 0
   }
 
   /// Adds a job for each recent study that has come through another door, or before a restart.
@@ -100,20 +104,42 @@ final class PriorSender: Sendable {
     state.withLock {
       $0.nextListing = .now + MirrorSettings.interval
       $0.settled = $0.settled.filter { .now < $1 + Self.newness }
+      $0.listed = $0.listed.filter { $0.key >= Self.yesterday }
     }
     do {
-      let found = try await arrived(SeriesFilter(since: Self.yesterday), in: library())
-      state.withLock { state in
-        for series in found where state.jobs.count < Self.maximumJobs {
-          let study = CaseSummary(series).dicom.studyUid
-          let priors = series.priors?.priors ?? []
-          if state.jobs[study] == nil, priors.contains(where: { state.settled[$0.seriesID] == nil })
-          {
-            state.jobs[study] = Job(due: .now)
-          }
-        }
-      }
+      let site = try await library().site
+      // A site east of Greenwich may have the next day already.
+      for days in -1...1 { try await listNewSeries(on: Self.day(fromToday: days), at: site) }
     } catch { complain(RPCError(answering: error).message) }
+  }
+
+  /// Lists a day from its newest series to the first known one. The audit records each listed
+  /// series as read, so the pages begin with one.
+  private func listNewSeries(on day: UInt32, at site: Site) async throws {
+    var filter = SeriesFilter(sites: [site.person.site])
+    filter.since = day
+    filter.until = day
+    var request = ListSeriesRequest(filter: filter, limit: 1, withPriors: true)
+    let known: Set<[UInt8]> = state.withLock { $0.listed[day] ?? [] }
+    var found: [SeriesEntry] = []
+    while found.count < Int(Self.maximumSeries) {
+      let reply = try await site.list(request)
+      let fresh = reply.series.filter { !known.contains(CaseSummary($0).id) }
+      found += fresh
+      if reply.next == 0 || fresh.count < reply.series.count { break }
+      request.after = reply.next
+      request.limit = min(2 * request.limit, 512)
+    }
+    let ids = found.map { CaseSummary($0).id }
+    let studies = found.filter { $0.priors?.priors.isEmpty == false }.map {
+      CaseSummary($0).dicom.studyUid
+    }
+    state.withLock { state in
+      state.listed[day] = known.union(ids)
+      for study in studies where state.jobs[study] == nil && state.jobs.count < Self.maximumJobs {
+        state.jobs[study] = Job(due: .now)
+      }
+    }
   }
 
   private func run(_ job: Job, of study: String) async throws {

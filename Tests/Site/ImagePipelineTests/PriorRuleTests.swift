@@ -70,6 +70,10 @@ import Testing
     ("DX", "CHEST", "PA", "DX", "CHEST", "lat", false),
     ("DX", "KNEE", "left ap", "DX", "KNIE", "Knie li ap", true),
     ("DX", "KNEE", "left ap", "DX", "KNEE", "right ap", false),
+    ("DX", "KNEE", "AP WB", "DX", "CHEST", "AP", false),
+    ("DX", "KNEE", "left AP WB", "DX", "KNEE", "right AP WB", false),
+    ("DX", "CALCANEUS", "left", "DX", "CALCANEUS", "right", false),
+    ("CT", "", "CT WB 5.0", "CT", "CHEST", "", true),
     ("MG", "", "L MLO", "MG", "BREAST", "L CC", false),
     ("MR", "BRAIN", "t2_tse_tra", "MR", "HEAD", "AX FSE T-2", true),
     ("MR", "BRAIN", "t2_tse_tra", "MR", "BRAIN", "t2_tse_dark-fluid_tra", false),
@@ -104,6 +108,28 @@ import Testing
       ])
     #expect(found.priors.map { $0.seriesID[1] } == [2, 3])
     #expect(found.priors.map(\.differences) == [[], ["without contrast"]])
+  }
+
+  @Test(arguments: ["Non-contrast", "ohne Kontrastmittel", "ohne i.v. KM", "no IV contrast"])
+  func aDeniedAgentMeansNoContrast(_ description: String) async {
+    let found = await choice(
+      series(2, study: 2, "with contrast"), [series(1, study: 1, description)])
+    #expect(found.priors.map(\.differences) == [["without contrast"]])
+  }
+
+  @Test func theFrameOfReferenceCountsBeforeTheStudy() {
+    let tag = DicomTag(0x0020, 0x0052, .ui)
+    let one = series(1, study: 1, tags: [tag: "1.2"])
+    #expect(one.sharesFrame(with: series(2, study: 2, tags: [tag: "1.2"])))
+    #expect(!one.sharesFrame(with: series(2, study: 1, tags: [tag: "1.3"])))
+    #expect(one.sharesFrame(with: series(2, study: 1)))
+    #expect(!one.sharesFrame(with: series(2, study: 2)))
+  }
+
+  @Test func aKeptMeasurementIsNoMarkedFinding() {
+    let box = PictureRegion(x: 1, y: 1, width: 8, height: 8)
+    #expect(Label(key: "finding", value: "nodule", box: box).isBox(on: FileMetadata()))
+    #expect(!Label(key: Label.measurement, value: "nodule", box: box).isBox(on: FileMetadata()))
   }
 
   @Test func attributesTellSeriesWithOneDescriptionApart() async {

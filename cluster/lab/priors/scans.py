@@ -143,7 +143,7 @@ def rescanned(
     grid[:3, :3] = axes * flips * [width / SIDE, width / SIDE, thickness]
     origin = chance.uniform(-300, 300, 3)
     grid[:3, 3] = origin - grid[:3, :3] @ [SIDE / 2, SIDE / 2, (count - 1) / 2]
-    turn = _rotation(2, chance.uniform(-6, 6)) @ _rotation(0, chance.uniform(-4, 4))
+    turn = rotation(2, chance.uniform(-6, 6)) @ rotation(0, chance.uniform(-4, 4))
     to_source = np.eye(4)
     to_source[:3, :3] = axes @ turn @ np.diag([1, 1, chance.uniform(0.97, 1.03)]) @ axes.T
     middle = volume.centre(sum(share) / 2) + axes[:, :2] @ chance.uniform(-0.04, 0.04, 2) * width
@@ -154,7 +154,7 @@ def rescanned(
     return Volume(values, grid, volume.modality), to_source
 
 
-def _rotation(axis: int, degrees: float) -> Array:
+def rotation(axis: int, degrees: float) -> Array:
     one, other = [at for at in range(3) if at != axis]
     cosine, sine = np.cos(np.radians(degrees)), np.sin(np.radians(degrees))
     matrix = np.eye(3)

@@ -99,6 +99,42 @@ def test_wrong_requests_and_researchers_are_refused(clinic, body):
         assert refusal.value.response.status_code == status, query
 
 
+def test_levels_follow_frames_tilts_maps_and_ranges(clinic, body):
+    who = person("Vogel^Mia")
+    brain = scans.Volume(body.values, body.affine, "MR")
+
+    def visit(date, shift):
+        """Returns a diffusion series and its map."""
+        same = {"StudyInstanceUID": uid.generate_uid(), "FrameOfReferenceUID": uid.generate_uid()}
+        derived = {"ImageType": ["DERIVED", "PRIMARY", "DIFFUSION", "ADC"]}
+        volume = thick(brain, 8, shift)
+        return (
+            study(volume, date, who | same, SeriesDescription="DWI"),
+            study(volume, date, who | same | derived, SeriesDescription="ADC"),
+        )
+
+    def level(one, other):
+        first, second = (case_of(clinic, slices)["id"] for slices in (one, other))
+        return clinic.api("GET", f"cases/{first}/priors?with={second}")["compared"][0]["level"]
+
+    (current, own_map), (prior, prior_map) = visit("20260301", -1000), visit("20250301", 77)
+    same = who | {key: current[0][key].value for key in ("StudyInstanceUID", "FrameOfReferenceUID")}
+    # The same pictures around the same middle, tilted by 15 degrees.
+    tilted = thick(brain, 8, -1000)
+    middle = tilted.centre(0.5)
+    tilted.affine[:3, :3] = scans.rotation(0, 15) @ tilted.affine[:3, :3]
+    tilted.affine[:3, 3] += middle - tilted.centre(0.5)
+    turned = study(tilted, "20260301", same, SeriesDescription="DWI")
+    low = study(thick(brain.cut(0, 0.3), 4, -1000), "20260301", same, SeriesDescription="DWI")
+    clinic.upload(current + own_map + prior + prior_map + turned + low)
+    assert level(current, own_map)["basis"] == "positions"
+    assert abs(level(own_map, prior_map)["offset_millimetres"] - 1077) < 5
+    wanted = scans.level(tilted, middle) - middle[2]
+    assert abs(wanted) > 10 and abs(level(current, turned)["offset_millimetres"] - wanted) < 5
+    beyond = level(current, low)
+    assert beyond["distance_millimetres"] > 40 and "file_id" not in beyond
+
+
 class Reader:
     """A person in Chromium."""
 

@@ -8,6 +8,11 @@ import SiteRules
 /// Finds the priors of series and their common levels in the catalogue, for one call. It asks the
 /// masters nothing.
 final class PriorFinder {
+  private struct Source: Sendable {
+    let series: ComparedSeries
+    let pictures: SeriesPictures
+  }
+
   private let view: CatalogueView
   /// The series of the patient who was read last, with their numbers by their ids.
   private var patient: (id: PatientID, series: [ComparedSeries], numbers: [[UInt8]: UInt32])?
@@ -17,6 +22,9 @@ final class PriorFinder {
   private static let maximumSeries = 5000
   /// The most series whose pictures stay in memory.
   private static let maximumPictured = 256
+  /// The most series of a study that are searched for the sources of a map, and the most sources.
+  private static let maximumSiblings = 64
+  private static let maximumSources = 4
 
   init(_ view: CatalogueView) { self.view = view }
 
@@ -57,15 +65,55 @@ final class PriorFinder {
     }
     let own = try await pictures(of: anchor.number)
     let theirs = try await pictures(of: number)
-    let isOneKind = Set([current, other].map(\.file.metadata?.dicom?.modality)).count == 1
     var match = try await compute { own.level(in: theirs) }
+    let isOneKind = current.file.metadata?.dicom?.modality == other.file.metadata?.dicom?.modality
     match.isSure = match.isSure && isOneKind
-    guard current.file.studyID == other.file.studyID, own.isParallel(to: theirs) else {
-      return match
+    let isOneStudy = current.file.studyID == other.file.studyID
+    guard current.sharesFrame(with: other), own.hasAngles(of: theirs) else {
+      guard own.isEmpty || theirs.isEmpty else { return match }
+      let ownSources = try await sources(of: current, own, among: all)
+      let theirSources = try await sources(of: other, theirs, among: all)
+      return try await compute { PriorFinder.level(between: ownSources, theirSources) }
     }
-    // A study has one system of coordinates, unless the patient has got up between two series.
-    let hasMoved = match.isSure && abs(match.millimetres) > LevelMatcher.toleranceMillimetres
-    return hasMoved ? match : LevelMatch(.positions, millimetres: 0, isSure: true)
+    // The pictures win, because a patient can move, and copies of a study keep its frame.
+    let differs = abs(match.millimetres) > LevelMatcher.toleranceMillimetres
+    if match.isSure, differs || !isOneStudy { return match }
+    return LevelMatch(.positions, millimetres: 0, isSure: isOneStudy || !differs)
+  }
+
+  /// Returns the series with descriptors whose levels are those of a series, such as the pictures
+  /// from which a map was computed.
+  private func sources(
+    of series: ComparedSeries, _ own: SeriesPictures, among all: [ComparedSeries]
+  )
+    async throws -> [Source]
+  {
+    guard own.isEmpty else { return [Source(series: series, pictures: own)] }
+    let siblings = all.filter {
+      $0.file.studyID == series.file.studyID && $0.sharesFrame(with: series)
+    }
+    var found: [Source] = []
+    for sibling in siblings.prefix(Self.maximumSiblings) where found.count < Self.maximumSources {
+      guard let number = patient?.numbers[sibling.file.seriesID] else { continue }
+      let theirs = try await pictures(of: number)
+      if !theirs.isEmpty, theirs.hasAngles(of: own) {
+        found.append(Source(series: sibling, pictures: theirs))
+      }
+    }
+    return found
+  }
+
+  /// Returns the first sure match of two sources with one sequence, or else the first unsure one.
+  private static func level(between own: [Source], _ theirs: [Source]) -> LevelMatch {
+    var first: LevelMatch?
+    for one in own {
+      for other in theirs where one.series.hasSequence(of: other.series) {
+        let match = one.pictures.level(in: other.pictures)
+        if match.isSure { return match }
+        if first == nil { first = match }
+      }
+    }
+    return first ?? LevelMatch()
   }
 
   private func rows(of subject: Subject, limit: Int) async throws -> [SeriesRow] {
@@ -97,10 +145,12 @@ final class PriorFinder {
   private func pictures(of number: UInt32) async throws -> SeriesPictures {
     if let known = pictures[number] { return known }
     var found: [SeriesPictures.Picture] = []
+    var normals: Set<[Double]> = []
     try await view.forEachObject(ofSeries: [number]) { [index = view.index] in
       try await index.pictures(of: $0.id)
     } _: { object, entries in
-      let levels = entries.isEmpty ? [] : object.sliceLevels
+      let levels = object.sliceLevels
+      for case let level? in levels { normals.insert(level.normal) }
       found += entries.map { entry in
         let at = object.isPartial ? Int(entry.file) : Int(entry.frame)
         return SeriesPictures.Picture(entry, at: at < levels.count ? levels[at] : nil)
@@ -108,7 +158,7 @@ final class PriorFinder {
       return object.visibleFiles
     }
     if pictures.count >= Self.maximumPictured { pictures = [:] }
-    let made = SeriesPictures(found)
+    let made = SeriesPictures(found, normals: normals)
     pictures[number] = made
     return made
   }

@@ -13,6 +13,8 @@ struct SeriesPictures: Sendable {
   }
 
   private let all: [Picture]
+  /// The normals of all slices, also of those without a descriptor.
+  private let normals: Set<[Double]>
   /// The pictures of the most frequent orientation, by their levels.
   private let stack: [(millimetres: Double, picture: Picture)]
   /// Whether nearly all pictures are in `stack`. The slices through a spine's discs are not.
@@ -24,7 +26,8 @@ struct SeriesPictures: Sendable {
   /// The cosine from which two slices are of one stack: about 10 degrees.
   private static let sameStack = 0.975
 
-  init(_ pictures: [Picture]) {
+  init(_ pictures: [Picture], normals: Set<[Double]>) {
+    self.normals = normals
     all =
       pictures.filter { $0.embedding != nil }
       + Self.thinned(pictures.filter { $0.embedding == nil })
@@ -45,7 +48,17 @@ struct SeriesPictures: Sendable {
     return (0..<count).map { sorted[$0 * sorted.count / count] }
   }
 
-  func isParallel(to other: Self) -> Bool {
+  /// Whether no slice has a descriptor, as in a map of parameters.
+  var isEmpty: Bool { all.isEmpty }
+
+  /// Whether equal levels mean one place if the series have one origin. A tilt changes a level by
+  /// more, the further the slice is from that origin.
+  func hasAngles(of other: Self) -> Bool {
+    !normals.isEmpty && !other.normals.isEmpty
+      && (normals.isSubset(of: other.normals) || other.normals.isSubset(of: normals))
+  }
+
+  private func isParallel(to other: Self) -> Bool {
     guard let own = stack.first?.picture.level, let theirs = other.stack.first?.picture.level else {
       return false
     }

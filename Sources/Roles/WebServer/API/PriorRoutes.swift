@@ -10,6 +10,8 @@ struct PriorRoutes {
 
   /// The page has four viewports.
   private static let maximumChosen = 3
+  /// A slice that is further from a level does not show it.
+  private static let farthestMillimetres = 10.0
 
   func compare() async throws -> HTTPResponse {
     let parameters = try context.parameters(["with", "frame"])
@@ -34,8 +36,10 @@ struct PriorRoutes {
         var other = json(of: side)
         var level = side.series.level?.json
         if let slice = side.slice(matching: found.current, frame: frame) {
-          level?["file_id"] = .string(slice.file.hex)
-          level?["frame"] = JSONValue(slice.frame)
+          if slice.millimetres <= Self.farthestMillimetres {
+            level?["file_id"] = .string(slice.file.hex)
+            level?["frame"] = JSONValue(slice.frame)
+          }
           level?["distance_millimetres"] = .number((1000 * slice.millimetres).rounded() / 1000)
         }
         other["level"] = level.map { .object($0) } ?? .null

@@ -265,9 +265,9 @@ paths:
                             offset_millimetres: {type: number, description: "Add it to a level of the case to get the same place here."}
                             basis: {enum: [positions, embeddings, descriptors], description: "What the offset was found by."}
                             sure: {type: boolean, description: "If false, the offset may be far off."}
-                            file_id: {<<: *id, description: "The slice at the level of the case's `file_id`."}
+                            file_id: {<<: *id, description: "The slice at the level of the case's `file_id`. Absent if none is within 10 mm."}
                             frame: {type: integer, description: "The frame of that slice, from 1."}
-                            distance_millimetres: {type: number, description: "How far that slice is from the level. It is large if the series ends before it."}
+                            distance_millimetres: {type: number, description: "How far the nearest slice is from the level. It is large if the series ends before it."}
   /api/cases/{id}/history:
     get:
       operationId: getHistory

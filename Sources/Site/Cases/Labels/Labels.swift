@@ -12,6 +12,8 @@ extension Label {
   /// attribute, such as a PNG.
   public static let study = "study"
   public static let report = "report"
+  /// The key of the rulers and boxes that readers keep. They are no findings, and give no classes.
+  public static let measurement = "measurement"
   public static let diagnosis = "diagnosis"
   /// The key of the label that gives a coded diagnosis in words. Unlike the code, this label never
   /// leaves its site.
@@ -44,9 +46,9 @@ extension Label {
   /// Whether the label marks a frame or a part of one.
   public var hasPlace: Bool { frameNumber > 0 || box != nil }
 
-  /// Returns whether the label marks a rectangle (box) on a frame, and `file` has that frame.
+  /// Returns whether the label marks a finding by a box on a frame, and `file` has that frame.
   public func isBox(on file: FileMetadata) -> Bool {
-    box != nil && frameNumber <= max(1, file.frames)
+    box != nil && key != Self.measurement && frameNumber <= max(1, file.frames)
   }
 
   /// Returns the index of the frame that the label marks, from 0. A box without a frame lies on the

@@ -1,3 +1,4 @@
+import Base
 import Dicom
 import Messages
 
@@ -12,6 +13,8 @@ package struct Acquisition: Sendable, Equatable {
     case phase, fat, kernel, tracer, side, view
     /// The regions that the protocol and the coded anatomy name, with "+" between them.
     case anatomy
+    /// A digest of the Frame of Reference UID. Series with one frame have one origin.
+    case frame
   }
 
   /// The entry of a series' derived row. No filter has it, and it stays at the site.
@@ -64,6 +67,9 @@ package struct Acquisition: Sendable, Equatable {
     }
     values[.side] = words(0x20, 0x62, .cs).sole(of: Self.sides)
     values[.side] = values[.side] ?? words(0x20, 0x60, .cs).sole(of: Self.sides)
+    if let uid = set.string(DicomTag(0x0020, 0x0052, .ui)), !uid.isEmpty {
+      values[.frame] = String(sha256(Array(uid.utf8)).hex.prefix(16))
+    }
     let protocolName = set.string(DicomTag(0x0018, 0x1030, .lo)) ?? ""
     let regions = BodyRegions.named(by: "\(meaning(0x08, 0x2218)), \(protocolName)")
     if !regions.isEmpty { values[.anatomy] = regions.sorted().prefix(8).joined(separator: "+") }
@@ -125,13 +131,17 @@ package struct Acquisition: Sendable, Equatable {
     if words.has("WWO WOW WITHAND WITHOUTAND WAND WOAND PREAND PREPOST UNDMIT UNDOHNE") {
       return nil
     }
-    let none = """
-      NATIV* PLAIN UNENHANCED NONENHANCED NONCON* NOCONTRAST WO WITHOUTCONTRAST WITHOUTIV PRE \
-      PRECON* OHNEKM OHNEKONTRAST* SANSINJECTION SANSCONTRASTE SINCONTRASTE
-      """
-    if words.has(none) { return "without" }
-    let given = "CONTRAST CONTRASTE KONTRAST* KM CE GD GAD GADO* POST POSTCON* PLUSC CPLUS CTA CTPA"
-    return words.has(given) ? "with" : nil
+    if words.has("NATIV* PLAIN UNENHANCED NONENHANCED NONCON* NOCONTRAST WO PRE PRECON*") {
+      return "without"
+    }
+    let agent = "CONTRAST* KONTRAST* KM KMGABE CE GD GAD GADO* INJECTION"
+    // "i.v." may stand between a denial and the agent.
+    let plain = words.all.filter { !["I", "V", "IV", "INTRAVENOUS"].contains($0) }
+    let isDenied = zip(plain, plain.dropFirst()).contains { pair in
+      denials.contains(pair.0) && DescriptionWords(pair.1).has(agent)
+    }
+    if isDenied || words.has("WITHOUTIV") { return "without" }
+    return words.has(agent + " POST POSTCON* PLUSC CPLUS CTA CTPA") ? "with" : nil
   }
 
   /// Returns "sharp" for the kernels of lung and bone, "soft" for any other, and nil without one.
@@ -162,6 +172,9 @@ package struct Acquisition: Sendable, Equatable {
     return echo >= 60 ? "T2" : repetition < 1000 ? "T1" : "PD"
   }
 
+  private static let denials: Set<String> = [
+    "NO", "NON", "WITHOUT", "OHNE", "KEIN", "KEINE", "VOR", "BEFORE", "SANS", "SIN", "SENZA",
+  ]
   private static let sequences: [DescriptionWords.Meaning] = [
     ("ADC", "ADC EADC APPARENT"), ("DWI", "DWI DTI DIFF DIFFUSION* TRACEW"),
     ("FLAIR", "FLAIR* DARKFLUID FLUIDATTENUATED"), ("STIR", "STIR TIRM"),

@@ -11,19 +11,28 @@ package struct BodyRegions: Sendable, Equatable {
   /// The regions that Body Part Examined names.
   package let examined: Set<String>
 
-  /// Whether the body has each stated region twice, so that the side matters.
+  /// Whether the body has each stated region twice, so that a series should state its side.
   package var isPaired: Bool { !stated.isEmpty && stated.isSubset(of: Self.paired) }
 
   package init(_ dicom: DicomAttributes, _ acquisition: Acquisition) {
     let part = StandardValues.bodyPart(dicom.bodyPart)
     let coded = Set(acquisition[.anatomy]?.split(separator: "+").map(String.init) ?? [])
-    let sources =
-      [dicom.modality == "MG" ? ["breast"] : []]
-      + [dicom.seriesDescription, part, dicom.studyDescription].map(Self.named) + [coded]
+    let texts = [dicom.seriesDescription, part, dicom.studyDescription]
+    let named: [Set<String>] = texts.map(Self.named)
+    // In a radiograph or beside a limb, WB means weight bearing.
+    let mayBeWhole =
+      ["PT", "NM", "CT", "MR"].contains(dicom.modality)
+      && named.allSatisfy { $0.isDisjoint(with: Self.paired) }
+    var sources: [Set<String>] = dicom.modality == "MG" ? [["breast"]] : []
+    for (text, regions) in zip(texts, named) {
+      let isWhole = mayBeWhole && DescriptionWords(text).has("WB")
+      sources.append(isWhole ? regions.union(Self.trunk) : regions)
+    }
+    sources.append(coded)
     let isTelling = !part.isEmpty && !Self.vague.contains(part)
     let own = sources.first { !$0.isEmpty } ?? (isTelling ? [part.lowercased()] : [])
     stated = own
-    examined = Self.named(by: part)
+    examined = named[1]
     possible =
       own.isDisjoint(with: Self.trunk)
       ? own : sources.reduce(own) { $0.union($1.intersection(Self.trunk)) }
@@ -34,7 +43,7 @@ package struct BodyRegions: Sendable, Equatable {
     let words = DescriptionWords(text)
     if words.isEmpty { return [] }
     var found = Set(regions.filter { words.has($0.words) }.map(\.value))
-    if words.has("WHOLEBODY TOTALBODY WB GANZK* SKULLBASETO EYESTO VERTEXTO") {
+    if words.has("WHOLEBODY TOTALBODY GANZK* SKULLBASETO EYESTO VERTEXTO") {
       found.formUnion(trunk)
     }
     if words.has("CAP TAP") { found.formUnion(["chest", "abdomen", "pelvis"]) }

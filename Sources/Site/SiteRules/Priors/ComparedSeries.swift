@@ -62,6 +62,20 @@ package struct ComparedSeries: Sendable {
       && !stated.contains(where: \.isUnidentified)
   }
 
+  /// Whether both series have one origin. A series that states no frame of reference has that of
+  /// its study.
+  package func sharesFrame(with other: Self) -> Bool {
+    guard let own = acquisition[.frame], let theirs = other.acquisition[.frame] else {
+      return file.studyID == other.file.studyID
+    }
+    return own == theirs
+  }
+
+  /// Whether the pictures of both series look alike if they show the same place.
+  package func hasSequence(of other: Self) -> Bool {
+    modality == other.modality && acquisition[.sequence] == other.acquisition[.sequence]
+  }
+
   private var isProposedForSplit: Bool {
     (file.patient?.doubts ?? []).contains {
       $0.otherPatient.isEmpty && ($0.studyIDs.isEmpty || $0.studyIDs.contains(file.studyID))

@@ -92,9 +92,10 @@ package enum PriorRule {
       doubt("region")
     }
     let isPaired = series.regions.isPaired || current.regions.isPaired
-    for aspect in [Acquisition.Aspect.sequence, .tracer, .view] + (isPaired ? [.side] : []) {
+    for aspect in [Acquisition.Aspect.sequence, .tracer, .view, .side] {
       switch (series.acquisition[aspect], current.acquisition[aspect]) {
       case (let one?, let other?): if one != other { return nil }
+      case _ where aspect == .side && !isPaired: break
       case (nil, nil) where aspect != .side && (aspect != .sequence || series.modality != "MR"):
         break
       case _ where aspect == .sequence && series.words != current.words: doubt("sequence")
