@@ -155,7 +155,7 @@ import Testing
   }
 
   @Test func numbersInNoOrderAreAFaultUnlessTriggerTimesOrderACine() throws {
-    let numbers = [1, 2, 6, 4, 5, 3]
+    let numbers = [1, 2, 4, 5, 3, 6]
     func sets(_ times: [Int]) -> [DataSet] {
       (0..<6).map {
         slice(at: 2 * Double($0 / 3), numbers[$0], [DicomTag(0x0018, 0x1060, .ds): "\(times[$0])"])

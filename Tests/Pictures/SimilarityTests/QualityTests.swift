@@ -21,11 +21,11 @@ import Testing
   }
 
   @Test mutating func aWrongLabelStandsOutAlsoIfAllSeriesOfItsPatientHaveIt() throws {
-    var cases = try (0..<60).map { try picture(look: $0 % 3, label: $0 % 3, patient: $0) }
-    cases += repeatElement(try picture(look: 2, label: 0, patient: 99), count: 4)
+    var cases = try (0..<300).map { try picture(look: $0 % 3, label: $0 % 3, patient: $0) }
+    cases += repeatElement(try picture(look: 2, label: 0, patient: 999), count: 3)
     let verdicts = LabelDoubts(cases, classes: 3).verdicts
-    #expect(verdicts[60...].allSatisfy { $0.doubt > 0.5 && $0.suggested == 2 })
-    #expect(verdicts[..<60].allSatisfy { $0.doubt < 0.05 })
+    #expect(verdicts[300...].allSatisfy { $0.doubt > 0.5 && $0.suggested == 2 })
+    #expect(verdicts[..<300].allSatisfy { $0.doubt < 0.05 })
   }
 
   @Test mutating func labelsThatPicturesDoNotShowRaiseNoDoubt() throws {

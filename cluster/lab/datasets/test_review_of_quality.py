@@ -82,7 +82,9 @@ def test_one_key_corrects_a_label_and_undo_takes_that_back(lab, encoder, new_hos
         (folder / f"{at}.dcm").write_bytes(encoded(one))
     slices = sorted(folder.glob("*.dcm"))
     wrong = store(hospital, slices, shape="rings", level="file")[0]
-    first = hospital.db.quality(key="shape").query("issue == 'label'").iloc[0]
+    table = hospital.db.quality(key="shape")
+    # Some of these patterns are near copies too.
+    [first] = [row for row in table.itertuples() if "label" in row.issues]
     assert (first.id, first.value, first.suggested) == (wrong, "rings", "<b>stripes")
     page = hospital.page()
     page.goto(f"{hospital.url}/#quality?key=shape")
