@@ -133,10 +133,14 @@ import Testing
       }
     }
     // Two tries that meet at the limit may both be refused without counting.
+    try await site.web.siteLogins.sync()
     for _ in 0..<2 { _ = await enter(link.wrongCode, link) }
     let events = [site, second].flatMap { $0.network.audit.events }
     #expect(events.count { $0.action == "refused the code of a study link" } == 10)
     for server in [site, second] { #expect(await enter(link.code, link, at: server).status == 403) }
+    let calls = site.daemons.state.withLock { $0.settingsCalls }
+    _ = await enter(link.code, link)
+    #expect(site.daemons.state.withLock { $0.settingsCalls } == calls)
     for server in [site, second] { await server.stop() }
   }
 
@@ -229,6 +233,27 @@ import Testing
     #expect(try await picture(2, link, visit) == 404)
     site.daemons.state.withLock { $0.entries.removeFirst(1) }
     #expect(await site.ask("GET \(link.path)/download", visit).status == 404)
+    await site.stop()
+  }
+
+  @Test func twoPeopleWhoShareAnIDGetNoCommonMedia() async throws {
+    let session = try await site.logIn(by: site.link())
+    site.daemons.state.withLock { $0.entries[1].metadata?.dicom?.patientName = "Roth^Ute" }
+    let body = "{\"cases\":[\"\(files[0].studyID.hex)\",\"\(files[1].studyID.hex)\"]}"
+    let answer = await site.ask("POST /api/export?media=true", session, json: body)
+    #expect(answer.json.string("detail")?.contains("several people") == true)
+    await site.stop()
+  }
+
+  @Test func theAuditGetsNoScriptOfThePatientsName() async throws {
+    try await allowLinks()
+    let session = try await site.logIn(by: site.link())
+    site.daemons.state.withLock {
+      $0.entries[0].metadata?.dicom?.patientName = "Yamada^Taro^Kim=山田^太郎"
+    }
+    for name in ["山田 太郎", "Taro Kim"] {
+      #expect(await ask(for: name, by: session).json.string("recipient") == "the patient")
+    }
     await site.stop()
   }
 

@@ -10,12 +10,22 @@ import httpx
 import pytest
 import yaml
 from playwright.sync_api import expect
+from pydicom import uid
 
 import sfmedir
+from cluster.lab.dicom.objects import attributes, document
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.test_reports import LONG, result
 from cluster.lab.harness import HOST, free_port, wait_for
-from cluster.lab.priors.test_media import MARKUP, person, referenced, slices, store, unpacked
+from cluster.lab.priors.test_media import (
+    MARKUP,
+    person,
+    referenced,
+    series_of,
+    slices,
+    store,
+    unpacked,
+)
 
 PICTURE = re.compile(r'src="([^"]*/pictures/)(\w+)(/[^"]*)"')
 
@@ -152,7 +162,8 @@ def test_two_servers_and_a_restart_allow_ten_wrong_codes_in_all(lab, clinic):
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         answers += pool.map(guess, range(3, 40))
     # Two tries that meet at the limit may both be refused without counting.
-    answers += [guess(40), guess(41)]
+    clinic.python.handover.links()
+    answers += [guess(40), guess(42)]
     # The tenth wrong code locks the link.
     assert sum("This code is wrong" in one for one in answers) <= 9
     assert "can try 7 more" in answers[2]
@@ -211,6 +222,28 @@ def test_a_link_has_only_the_final_reports_of_its_own_study(clinic):
     report(f"{LONG}A harmless cyst.", "F")
     for page in pages():
         assert "A harmless cyst.</p>" in page and not re.search("Psychiatric|not final", page)
+
+
+@pytest.mark.parametrize(
+    "old", [f"{LONG}Wrong, and far longer than the next.", LONG[:9000]], ids=["longer", "shorter"]
+)
+def test_a_link_has_nothing_of_a_long_report_that_was_replaced(clinic, old):
+    who = person()
+    study = store(clinic, slices(who, 1))
+
+    def report(number, text, **values):
+        content = [attributes(ValueType="TEXT", TextValue=text)]
+        values |= series_of(who, number) | {"Modality": "SR", "ContentSequence": content}
+        return document(uid.BasicTextSRStorage, **values)
+
+    first = report(2, old)
+    instance = attributes(ReferencedSOPInstanceUID=first.SOPInstanceUID)
+    former = attributes(ReferencedSeriesSequence=[attributes(ReferencedSOPSequence=[instance])])
+    clinic.upload([first, report(3, f"{LONG}Right.", PredecessorDocumentsSequence=[former])])
+    patient = clinic.api("GET", f"cases/{study}")["case"]["patient_id"]
+    clinic.cluster.command("label", patient, "report=Psychiatric history. " + "Secret. " * 9)
+    page = Visitor(clinic.python.handover.link(study, "the patient")).page
+    assert re.findall(r'(?s)<p class="text">(.*?)</p>', page) == [f"{LONG}Right."]
 
 
 def test_a_link_ends_with_its_makers_right_and_when_officers_say_so(clinic):

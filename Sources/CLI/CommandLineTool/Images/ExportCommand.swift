@@ -68,7 +68,7 @@ struct ExportCommand: ClusterCommand {
   @Flag(help: "Without names, true ids and true dates.") var pseudonymised = false
   @Flag(help: "A ZIP file with DICOMDIR and index page, to hand over.") var media = false
   @Flag(help: "A ZIP file with the list as teaching pages.") var pages = false
-  @Flag(help: "With --pages: you have checked that the notes name nobody.") var notes = false
+  @Flag(help: "With --pages: you confirm that no note has a name or a date.") var notes = false
 
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var connection: ConnectionOptions

@@ -36,6 +36,8 @@ struct LinkCodes {
   /// Checks a code. It counts as wrong at all servers before it is compared, so neither a crash nor
   /// a second server gives a further try. Throws if the count cannot be stored.
   func check(_ code: String, of link: WebLogin, secret: String) async throws -> Verdict {
+    // Whoever has only a locked link must not make the server read the settings.
+    guard wrongCodes(of: link) < Self.maximumWrong else { return .locked }
     let place = try await web.codes.enter()
     defer { place.leave() }
     try await sync()

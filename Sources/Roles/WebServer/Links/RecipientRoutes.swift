@@ -117,6 +117,7 @@ struct RecipientRoutes {
     }
     return try await asMaker { context in
       let all = StudyPage.sorted(try await study(for: "opened a study link", context))
+      let reports = try await HandedReports.all(of: all, at: context.site)
       var page = StudyPage(pictureFailure: "This picture cannot be shown. Reload the page.")
       for series in all {
         let slides = series.slides
@@ -124,8 +125,8 @@ struct RecipientRoutes {
           let side = $0.request(among: slides.count).side
           return "\(secret)/pictures/\($0.file.bytes.hex)/\($0.frame)/\(side)"
         }
-        let reports = try await HandedReports(of: series, at: context.site)
-        page.add(series.row, sources: sources, of: slides.count, reports: reports)
+        let own = reports[series.row.file.studyID]
+        page.add(series.row, sources: sources, of: slides.count, reports: own)
       }
       let offer = RecipientPages.offer(
         at: Self.path(of: secret), bytes: all.reduce(0) { $0 + $1.row.series.bytes },

@@ -128,9 +128,16 @@ struct StudyLinkRoutes {
   /// Returns a recipient without the patient's names and ids, which no erasure could take out of
   /// the audit.
   private static func withoutPatient(_ recipient: String, of file: FileEntry) -> String {
-    func keys(_ text: String) -> [Substring] {
-      PatientTraits(name: text, birthDate: "", sex: "").nameKey.split(separator: " ")
-        .filter { $0.count > 1 }
+    func keys(_ text: String) -> [String] {
+      var found: [String] = []
+      for part in text.split(whereSeparator: { $0 == "^" || $0 == "=" }) {
+        let key = PatientTraits(name: String(part), birthDate: "", sex: "").nameKey
+        // An initial tells nothing, but a Chinese character does.
+        for word in key.split(separator: " ") where word.utf8.count > 1 {
+          found.append(String(word))
+        }
+      }
+      return found
     }
     let aliases: [PatientAlias] =
       [PatientAlias(statedIn: file.metadata ?? FileMetadata())] + (file.patient?.aliases ?? [])

@@ -61,7 +61,7 @@ x-shared:
      {name: pages, in: query, schema: {type: boolean},
       description: "With `list`: teaching pages without names. The fields `Left-Out-Cases` and `Left-Out-Notes` count what stays."},
      {name: notes, in: query, schema: {type: boolean},
-      description: "With `pages`: you have checked that the titles and notes name nobody."},
+      description: "With `pages`: you confirm that no title or note has a name or a date."},
      {name: list, in: query, schema: *id,
       description: The cases of this list. It excludes the filters.}]
   id: &path_id {name: id, in: path, required: true, schema: *id,

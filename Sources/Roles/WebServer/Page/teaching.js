@@ -92,15 +92,16 @@ export function askForPages(list) {
   const fields = [
     h(
       "p",
-      "A ZIP file with a page for each case, which any browser shows without a server. It has " +
-        "no names, dates or reports. Text in pictures is painted out, and heads are left out.",
+      "A ZIP file with a page for each case, which any browser shows without a server. The " +
+        "files' names, dates and reports stay here. Text in pictures is painted out, and heads " +
+        "are left out.",
     ),
     h(
       "label.check",
       notes,
       h(
         "span",
-        h("b", "I have checked that my titles and notes name nobody"),
+        h("b", "My titles and notes have no name and no date"),
         h("p.muted", "Otherwise only those leave that consist of known medical words."),
       ),
     ),

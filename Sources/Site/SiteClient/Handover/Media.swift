@@ -57,7 +57,7 @@ package struct Media: BrowsableExport {
     let centrals = series.map(\.row.file)
     let studies = Set(centrals.map(\.studyID))
     guard Set(centrals.map(\.patientID)).count <= 1,
-      studies.count <= 1 || !centrals.contains(where: { $0.patient?.hasSeveralPeople == true })
+      studies.count <= 1 || !Patients.areSeveral(PatientReport.all(of: series.map(\.row.series)))
     else {
       throw RPCError(
         .invalidArgument, "media are for one person, and these studies may be of several people")
@@ -94,7 +94,9 @@ package struct Media: BrowsableExport {
     var page = StudyPage(
       pictureFailure: "The picture is not here. Unpack the whole ZIP file, and open it from there.")
     var counts = BrowsableCounts()
-    for (number, series) in StudyPage.sorted(try await series(at: site)).enumerated() {
+    let all = StudyPage.sorted(try await series(at: site))
+    let reports = try await HandedReports.all(of: all, at: site)
+    for (number, series) in all.enumerated() {
       // A slow browser must hold little of the daemon's memory.
       let step = site.isServer ? 1 : Self.filesPerCall
       for start in stride(from: 0, to: series.files.count, by: step) {
@@ -105,8 +107,8 @@ package struct Media: BrowsableExport {
       let drawn = try await zip.addPictures(
         shown.map { $0.request(among: slides.count) }, in: "pictures/\(number + 1)", from: site
       ).compactMap { $0?.path }
-      let reports = try await HandedReports(of: series, at: site)
-      page.add(series.row, sources: drawn, of: slides.count, reports: reports)
+      let own = reports[series.row.file.studyID]
+      page.add(series.row, sources: drawn, of: slides.count, reports: own)
       counts.ids.formUnion(series.files.flatMap(\.subjectIDs))
       counts.pictures += drawn.count
       counts.undrawn += shown.count - drawn.count

@@ -5,7 +5,7 @@ import Messages
 /// The page on which a patient or a colleague sees studies: the index of media, and what a link
 /// opens. It has pictures and reports, and no labels.
 package struct StudyPage {
-  private typealias Series = (row: CaseSummary, figure: Markup?, reports: HandedReports)
+  private typealias Series = (row: CaseSummary, figure: Markup?, reports: HandedReports?)
 
   private var studies: [[Series]] = []
   private let pictureFailure: String
@@ -43,7 +43,7 @@ package struct StudyPage {
   ///   - sources: the addresses of its pictures.
   ///   - total: the number of its frames.
   package mutating func add(
-    _ row: CaseSummary, sources: [String], of total: Int, reports: HandedReports
+    _ row: CaseSummary, sources: [String], of total: Int, reports: HandedReports?
   ) {
     if studies.last?.first?.row.file.studyID != row.file.studyID { studies.append([]) }
     var figure: Markup?
@@ -89,8 +89,8 @@ package struct StudyPage {
       rows.map(\.dicom.studyDescription) + [kinds.joined(separator: ", "), "Examination"]
     let isShifted = rows[0].metadata.pseudonymised
     let date = isShifted ? "" : plainDate(rows[0].dicom.studyDate)
-    let whole: [String] = study.flatMap { $0.reports.texts }.distinct
-    let hasDraft = study.contains { $0.reports.hasDraft }
+    let whole: [String] = study.flatMap { $0.reports?.texts ?? [] }.distinct
+    let hasDraft = study.contains { $0.reports?.hasDraft == true }
     let draft: Markup = "<p>A report is not final yet, and is not shown here.</p>"
     let documents = study.count { $0.figure == nil }
     let further: Markup = """

@@ -62,7 +62,7 @@ extension Patients {
   }
 
   /// Whether the patients may be several people. Without rows, only what their studies state tells.
-  private static func areSeveral(_ reports: [PatientReport]) -> Bool {
+  static func areSeveral(_ reports: [PatientReport]) -> Bool {
     if reports.contains(where: { $0.record != nil }) {
       return reports.count > 1 || reports[0].record?.hasSeveralPeople == true
     }
