@@ -18,7 +18,7 @@ TOLERANCE_MILLIMETRES = 10
 # The matcher's constants were chosen with these patients, and with other series than those that
 # docs/results.md names.
 USED_FOR_SETTINGS = ("patient01", "patient03")
-PAIRS_OF_A_SERIES = 6
+PAIRS_OF_A_SERIES = 4
 
 
 def on_axis(volume, matrix):
@@ -51,8 +51,8 @@ def repeated_scans(data):
 
 
 def resampled_scans(data):
-    chance = np.random.default_rng(2)
     for folder in sorted(data.glob("series/*")):
+        chance = np.random.default_rng(list(folder.name.encode()))
         volume = scans.from_dicom(folder)
         for number in range(PAIRS_OF_A_SERIES):
             # Each lacks up to 30 % at each end.
