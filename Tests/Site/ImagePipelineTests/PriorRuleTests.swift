@@ -74,6 +74,10 @@ import Testing
     ("DX", "KNEE", "left AP WB", "DX", "KNEE", "right AP WB", false),
     ("DX", "CALCANEUS", "left", "DX", "CALCANEUS", "right", false),
     ("CT", "", "CT WB 5.0", "CT", "CHEST", "", true),
+    ("DX", "", "GENOU FACE", "DX", "", "THORAX FACE", false),
+    ("DX", "EXTREMITY", "Handgelenk li Stellungskontrolle", "DX", "CHEST", "", false),
+    ("CT", "HEAD", "Bestrahlungsplanung 3.0", "CT", "HEAD", "", true),
+    ("CT", "CHEST", "Bauchlage", "CT", "ABDOMEN", "", false),
     ("MG", "", "L MLO", "MG", "BREAST", "L CC", false),
     ("MR", "BRAIN", "t2_tse_tra", "MR", "HEAD", "AX FSE T-2", true),
     ("MR", "BRAIN", "t2_tse_tra", "MR", "BRAIN", "t2_tse_dark-fluid_tra", false),
@@ -115,6 +119,24 @@ import Testing
     let found = await choice(
       series(2, study: 2, "with contrast"), [series(1, study: 1, description)])
     #expect(found.priors.map(\.differences) == [["without contrast"]])
+  }
+
+  @Test func anOperationSaysNothingAboutContrast() async {
+    let native = series(2, study: 2, "post-op") {
+      $0.metadata?.dicom?.studyDescription = "CT status post resection"
+    }
+    let agent = [DicomTag(0x0018, 0x0010, .lo): "Iomeprol"]
+    let found = await choice(native, [series(1, study: 1, "Thorax pre-op", tags: agent)])
+    #expect(found.priors.map(\.differences) == [["with contrast"]])
+  }
+
+  @Test func aPETWithoutTheCorrectionIsNoPriorOfOneWithIt() async {
+    func pet(_ number: UInt8, _ corrections: String) -> ComparedSeries {
+      series(
+        number, study: number, "PET", of: "CHEST", "PT",
+        tags: [DicomTag(0x0028, 0x0051, .cs): corrections])
+    }
+    #expect(await chosen(pet(3, "DECY\\ATTN"), pet(1, "ATTN"), pet(2, "DECY\\NORM")) == [1])
   }
 
   @Test func theFrameOfReferenceCountsBeforeTheStudy() {

@@ -198,7 +198,7 @@ def test_three_actions_lead_from_a_name_to_both_series_at_one_level(
     page.keyboard.press("Enter")
     expect(page.locator("a.patient")).to_have_count(4)
     page.locator("a.patient").first.click()
-    expect(page.locator(".visit").last).to_contain_text("No prior. The patient has no earlier")
+    expect(page.locator(".visit").last).to_contain_text("No prior. No study of the patient")
     expect(page.locator(".visit").first).to_contain_text("R91.1")
     expect(page.locator(".thumbnail canvas").first).to_be_visible()
     reader.photograph(options.out, "time-line")
@@ -236,10 +236,30 @@ def test_three_actions_lead_from_a_name_to_both_series_at_one_level(
     expect(page.locator(".facts")).to_contain_text(MARKUP)
     reader.photograph(options.out, "four")
     page.goto(f"{reader.home}#priors/{case_of(clinic, earlier[2])['id']}")
-    expect(page.locator(".prior-none")).to_contain_text("The patient has no earlier study")
+    expect(page.locator(".prior-none")).to_contain_text("is known to be earlier")
     expect(page.locator(".slice")).to_have_text([SHOWN])
     reader.photograph(options.out, "none")
     assert not reader.errors and not page.locator("main img").count()
+
+
+def test_a_gap_is_named_and_a_correction_spares_exact_links(lab, clinic, body, chromium):
+    who = person("Berg^Lea")
+    same = who | {"StudyInstanceUID": uid.generate_uid(), "FrameOfReferenceUID": uid.generate_uid()}
+    current, whole = (study(thick(body, step), "20260301", same) for step in (3, 4))
+    slabs, prior = whole[:10] + whole[28:], study(thick(body, 3, 40), "20250301", who)
+    ids = clinic.upload(current + slabs + prior)
+    others = "&".join(f"with={case_of(clinic, one)['id']}" for one in (slabs, prior))
+    reader = Reader(lab, clinic, chromium)
+    reader.page.goto(f"{reader.home}#priors/{ids[25]}?{others}")
+    banners = [reader.pane(number).locator(".banner") for number in (1, 2)]
+    expect(banners[0]).to_have_text("No slice within 74 mm")
+    reader.scroll(0, -20)
+    reader.page.keyboard.down("l")
+    reader.scroll(0, 3)
+    reader.page.keyboard.up("l")
+    expect(banners[1]).to_have_text("Same level, set by you")
+    expect(banners[0]).to_have_text("Same level, by the positions")
+    assert reader.level(1, slabs) == reader.level(0, current) and not reader.errors
 
 
 # The middle of a pane's box, as shares of its square picture.

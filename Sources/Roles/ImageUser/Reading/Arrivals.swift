@@ -64,7 +64,7 @@ final class Arrivals: Sendable {
     }
     guard !ids.isEmpty, user.cache.folder.isWritable, user.link.outage == nil else { return }
     let index = await user.currentIndex(timeout: user.limits.catchUpTimeout).index
-    var arrived: Set<SeriesID> = []
+    var arrived: [SeriesID: String] = [:]
     var series: Set<SeriesID> = []
     for start in stride(from: 0, to: ids.count, by: CatalogueView.pageRows) {
       let page = Array(ids[start...].prefix(CatalogueView.pageRows))
@@ -75,22 +75,30 @@ final class Arrivals: Sendable {
         else { continue }
         let isFetched = (try? await fetch(object, at: user)) == true
         guard object.common.metadata?.width ?? 0 > 0 else { continue }
-        arrived.insert(id)
+        arrived[id] = object.common.patientID.hex
         if isFetched { series.insert(id) }
       }
     }
     await prepareThumbnails(of: series, at: user)
-    await prepareThumbnails(of: fetchPriors(of: arrived, in: index, at: user), at: user)
+    // The finder keeps the series of one patient.
+    let byPatient = arrived.sorted { ($0.value, $0.key) < ($1.value, $1.key) }.map(\.key)
+    await prepareThumbnails(of: fetchPriors(of: byPatient, in: index, at: user), at: user)
   }
 
   /// Fetches the priors of new series, the best one of each first. Returns the series of which it
   /// has fetched files.
-  private func fetchPriors(of series: Set<SeriesID>, in index: CatalogueIndex, at user: ImageUser)
+  private func fetchPriors(of series: [SeriesID], in index: CatalogueIndex, at user: ImageUser)
     async -> Set<SeriesID>
   {
+    let now = Instant.now
+    let isSpent = budget.withLock { budget -> Bool in
+      budget.refill(at: now)
+      return budget.isEmpty
+    }
+    if isSpent { return [] }
     let finder = PriorFinder(CatalogueView(index: index, access: Self.access(at: user)))
     var wanted: [(offset: Int, element: UInt32)] = []
-    for id in series.sorted() where !Task.isCancelled {
+    for id in series where !Task.isCancelled {
       wanted += ((try? await finder.numbers(ofPriorsOf: id)) ?? []).enumerated()
     }
     var fetched: Set<SeriesID> = []

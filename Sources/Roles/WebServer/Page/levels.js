@@ -8,6 +8,8 @@
 const LEAST_COSINE = 0.8;
 // Slices whose levels differ by less are at one place, such as those of two phases.
 const SAME_MILLIMETRES = 0.05;
+// A slice that is further from a level does not show it, as in the API.
+export const FARTHEST_MILLIMETRES = 10;
 
 /**
  * @param {Level} one
@@ -17,8 +19,8 @@ export const areComparable = (one, other) =>
   one.normal.reduce((sum, part, axis) => sum + part * other.normal[axis], 0) >= LEAST_COSINE;
 
 /**
- * Returns the slice nearest to a level, or null if none is parallel to it. `beyond` is the distance
- * by which the series ends before that level. Of several volumes, that of `present` is kept.
+ * Returns the slice nearest to a level, or null if none is parallel to it. `isOutside` says that
+ * the series ends before that level. Of several volumes, that of `present` is kept.
  * @param {Slice[]} slices
  * @param {Level} level
  * @param {number} present
@@ -38,7 +40,7 @@ export function nearest(slices, level, present) {
     .filter(({ step }) => Math.abs(step) <= least + SAME_MILLIMETRES)
     .sort((one, other) => away(one) - away(other));
   const isOutside = found.every(({ step }) => step > 0) || found.every(({ step }) => step < 0);
-  return { index: best.index, beyond: isOutside ? least : 0 };
+  return { index: best.index, distance: least, isOutside };
 }
 
 /**

@@ -1,6 +1,6 @@
 // The viewports of a comparison, whose slices follow each other in millimetres.
 import { studyDate } from "./cases.js";
-import { nearest, shifted } from "./levels.js";
+import { FARTHEST_MILLIMETRES, areComparable, nearest, shifted } from "./levels.js";
 import { drawable, marksOf } from "./marks.js";
 import { Stack } from "./stack.js";
 import { Viewer } from "./viewer.js";
@@ -16,9 +16,6 @@ import { Viewer } from "./viewer.js";
  * @typedef {{case: Case, files: import("./marks.js").File[], level?: Match | null}} Side
  */
 
-// A series may end so far before a level, and still counts as showing it.
-const MARGIN_MILLIMETRES = 6;
-
 export class Pane {
   /**
    * @param {string} title
@@ -32,7 +29,8 @@ export class Pane {
     this.offset = level === undefined ? 0 : (level?.offset_millimetres ?? null);
     this.isCorrected = false;
     this.hasMoved = false;
-    this.beyond = 0;
+    /** @type {{distance: number, isOutside: boolean} | null} */
+    this.miss = null;
     this.remark = "";
     this.marks = marksOf(files);
     /** @type {any} */
@@ -73,13 +71,16 @@ export class Pane {
   }
 
   get isBeyond() {
-    return this.beyond > MARGIN_MILLIMETRES;
+    return (this.miss?.distance ?? 0) > FARTHEST_MILLIMETRES;
   }
 
   // Says which study the pane shows, and how far its level can be trusted.
-  /** @param {boolean} isLinked */
-  describe(isLinked) {
-    const [text, isWarning] = this.standing(isLinked);
+  /**
+   * @param {boolean} isLinked
+   * @param {Pane} first
+   */
+  describe(isLinked, first) {
+    const [text, isWarning] = this.standing(isLinked, first);
     const { banner, element } = this.viewer;
     banner.textContent = banner.title = text;
     banner.classList.toggle("prior-calm", !isWarning);
@@ -88,14 +89,21 @@ export class Pane {
 
   /**
    * @param {boolean} isLinked
+   * @param {Pane} first
    * @returns {[string, boolean]}
    */
-  standing(isLinked) {
-    const { match, beyond } = this;
+  standing(isLinked, first) {
+    const { match, miss } = this;
     if (this.remark) return [this.remark, true];
-    if (this.offset === null) return [this.slices.length > 1 ? "No common levels" : "", false];
+    // The tiles of a mosaic and the reference picture of a reformat have no such levels.
+    const [own, other] = [this, first].map(({ viewer }) => viewer.slice?.place);
+    if (this.offset === null || !own || !other || !areComparable(own, other))
+      return [this !== first && this.slices.length > 1 ? "No common levels" : "", false];
     if (!isLinked) return ["Scrolls alone; L links it here", true];
-    if (this.isBeyond) return [`Ends ${Math.round(beyond)} mm before this level`, true];
+    if (miss && this.isBeyond) {
+      const away = `${Math.round(miss.distance)} mm`;
+      return [miss.isOutside ? `Ends ${away} before this level` : `No slice within ${away}`, true];
+    }
     if (!match) return ["", false];
     if (this.isCorrected) return ["Same level, set by you", false];
     if (!match.sure) return ["The level is unsure; hold L and scroll", true];
@@ -121,6 +129,7 @@ export class Panes {
       const { viewer } = pane;
       viewer.on("Scroll", () => this.scrolled(pane));
       viewer.on("Window", () => this.copyWindow(pane));
+      viewer.on("Picture", () => this.describe());
       viewer.on("Zoom", () => this.copyZoom(pane));
       for (const name of ["pointerenter", "focusin"])
         viewer.element.addEventListener(name, () => this.activate(pane));
@@ -151,10 +160,10 @@ export class Panes {
    */
   open(index, mayMove) {
     const [first, second] = this.all;
-    if (mayMove && (second?.following(first, index)?.beyond ?? 0) > 0) {
+    if (mayMove && second?.following(first, index)?.isOutside) {
       const stride = Math.ceil(first.slices.length / 100);
       const common = [...first.slices.keys()].filter(
-        (at) => at % stride === 0 && second.following(first, at)?.beyond === 0,
+        (at) => at % stride === 0 && second.following(first, at)?.isOutside === false,
       );
       index = common[common.length >> 1] ?? index;
     }
@@ -162,14 +171,14 @@ export class Panes {
     for (const pane of this.others(first)) {
       const found = pane.following(first, index);
       const middle = { source: `files/${pane.found.file_id}`, frame: 0, tile: undefined };
-      pane.beyond = found?.beyond ?? 0;
+      pane.miss = found;
       pane.open(found?.index ?? pane.stack.indexOf(middle));
     }
     this.describe();
   }
 
   describe() {
-    for (const pane of this.all) pane.describe(this.links.has("Scroll"));
+    for (const pane of this.all) pane.describe(this.links.has("Scroll"), this.all[0]);
   }
 
   /** @param {Pane} pane */
@@ -182,10 +191,10 @@ export class Panes {
 
   /** @param {Pane} pane */
   align(pane) {
-    pane.beyond = 0;
+    pane.miss = null;
     for (const other of this.others(pane)) {
       const found = other.following(pane, pane.viewer.index);
-      other.beyond = found?.beyond ?? 0;
+      other.miss = found;
       if (found) other.viewer.setView({ index: found.index });
     }
   }
@@ -222,7 +231,10 @@ export class Panes {
     const level = first.viewer.slice?.place;
     for (const pane of this.others(first)) {
       const own = pane.viewer.slice?.place;
-      if (!level || !own || pane.offset === null || !(pane.hasMoved || first.hasMoved)) continue;
+      // Scrolling the current series says nothing about one that is exact, or that has ended.
+      const isExact = pane.match?.basis === "positions" && this.all.length > 2;
+      const isMeant = pane.hasMoved || (first.hasMoved && !isExact && !pane.isBeyond);
+      if (!level || !own || pane.offset === null || !isMeant) continue;
       Object.assign(pane, { offset: own.millimetres - level.millimetres, isCorrected: true });
     }
     this.align(first);

@@ -50,10 +50,11 @@ package struct Acquisition: Sendable, Equatable {
     values.merge(own.filter { $0.key != .side || values[.side] == nil }) { $1 }
     let study = DescriptionWords(dicom.studyDescription)
     values[.side] = values[.side] ?? study.sole(of: Self.sides)
-    if own[.contrast] == nil, dicom.modality == "CT", Self.contrast(in: study) == "with" {
+    if own[.contrast] == nil, dicom.modality == "CT",
+      Self.contrast(in: study, isOfStudy: true) == "with"
+    {
       values[.contrast] = "with"
     }
-    if dicom.modality == "PT" { values[.sequence] = values[.sequence] ?? "AC" }
   }
 
   /// Reads the technical attributes of a file.
@@ -89,6 +90,10 @@ package struct Acquisition: Sendable, Equatable {
       let drug = set.items(DicomTag(0x0054, 0x0016, .sq)).first
       values[.tracer] = DescriptionWords(drug?.string(DicomTag(0x0018, 0x0031, .lo)) ?? "")
         .first(of: Self.tracers)
+      let corrections = words(0x28, 0x51, .cs)
+      if modality == "PT", !corrections.isEmpty {
+        values[.sequence] = corrections.has("ATTN") ? "AC" : "NAC"
+      }
     case "CR", "DX", "MG":
       values[.view] =
         words(0x18, 0x5101, .cs).first(of: Self.views)
@@ -117,7 +122,8 @@ package struct Acquisition: Sendable, Equatable {
       }
     case "PT", "NM":
       values[.tracer] = words.first(of: Self.tracers)
-      if words.has("NAC NOAC NONAC UNCORRECTED") { values[.sequence] = "NAC" }
+      if words.has("AC CTAC") { values[.sequence] = "AC" }
+      if words.has("NAC NOAC NONAC UNCORRECTED UNKORRIGIERT") { values[.sequence] = "NAC" }
     case "CR", "DX", "MG":
       values[.view] = words.first(of: Self.views.prefix(2)) ?? words.sole(of: Self.views)
     default: break
@@ -126,11 +132,18 @@ package struct Acquisition: Sendable, Equatable {
 
   private static func takesContrast(_ modality: String) -> Bool { ["CT", "MR"].contains(modality) }
 
-  private static func contrast(in words: DescriptionWords) -> String? {
+  private static func contrast(in stated: DescriptionWords, isOfStudy: Bool = false) -> String? {
     // A study "with and without" has both kinds of series.
-    if words.has("WWO WOW WITHAND WITHOUTAND WAND WOAND PREAND PREPOST UNDMIT UNDOHNE") {
+    if stated.has("WWO WOW WITHAND WITHOUTAND WAND WOAND PREAND PREPOST UNDMIT UNDOHNE") {
       return nil
     }
+    // PRE and POST may refer to an operation or an accident. In the name of a study, POST does.
+    var kept: [String] = []
+    for (word, next) in zip(stated.all, Array(stated.all.dropFirst()) + [""]) {
+      let isOfEvent = ["PRE", "POST"].contains(word) && DescriptionWords(next).has(events)
+      if !isOfEvent, !(isOfStudy && word == "POST") { kept.append(word) }
+    }
+    let words = DescriptionWords(kept.joined(separator: " "))
     if words.has("NATIV* PLAIN UNENHANCED NONENHANCED NONCON* NOCONTRAST WO PRE PRECON*") {
       return "without"
     }
@@ -172,6 +185,8 @@ package struct Acquisition: Sendable, Equatable {
     return echo >= 60 ? "T2" : repetition < 1000 ? "T1" : "PD"
   }
 
+  private static let events =
+    "OP OPERATI* SURG* TRAUMA* BIOPS* FALL TREATMENT THERAP* RT CHEMO* INTERVENTION* VOID"
   private static let denials: Set<String> = [
     "NO", "NON", "WITHOUT", "OHNE", "KEIN", "KEINE", "VOR", "BEFORE", "SANS", "SIN", "SENZA",
   ]
@@ -197,7 +212,7 @@ package struct Acquisition: Sendable, Equatable {
   ]
   private static let views: [DescriptionWords.Meaning] = [
     ("MLO", "MLO LMLO RMLO LATERALOBLIQUE"), ("CC", "CC LCC RCC CRANIOCAUDAL"),
-    ("frontal", "AP PA FRONTAL ANTEROPOSTERIOR POSTEROANTERIOR"),
-    ("lateral", "LL RL ML LM LAT LATERAL SEITLICH"), ("oblique", "OBL OBLIQUE RLO LLO"),
+    ("frontal", "AP PA FACE FRONTAL ANTEROPOSTERIOR POSTEROANTERIOR"),
+    ("lateral", "LL RL ML LM LAT LATERAL PROFIL SEITLICH"), ("oblique", "OBL OBLIQUE RLO LLO"),
   ]
 }

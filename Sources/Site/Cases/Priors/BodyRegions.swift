@@ -14,6 +14,9 @@ package struct BodyRegions: Sendable, Equatable {
   /// Whether the body has each stated region twice, so that a series should state its side.
   package var isPaired: Bool { !stated.isEmpty && stated.isSubset(of: Self.paired) }
 
+  /// The stated regions that are parts of a limb.
+  package var limbs: Set<String> { stated.intersection(Self.paired).subtracting(["breast"]) }
+
   package init(_ dicom: DicomAttributes, _ acquisition: Acquisition) {
     let part = StandardValues.bodyPart(dicom.bodyPart)
     let coded = Set(acquisition[.anatomy]?.split(separator: "+").map(String.init) ?? [])
@@ -51,7 +54,7 @@ package struct BodyRegions: Sendable, Equatable {
       found.formUnion(spines.filter { words.has($0.words) }.map(\.value))
     }
     // Bones and the pancreas have a head or a neck too.
-    if words.has("FEMORAL HUMERAL RADIAL FIBULAR PANCREATIC SCHENKELHALS* HEADFIRST") {
+    if words.has("FEMORAL HUMERAL RADIAL FIBULAR PANCREATIC SCHENKELHALS* HEADFIRST CRANIOCAUDAL") {
       found.subtract(["head", "neck"])
     }
     return found
@@ -74,20 +77,23 @@ package struct BodyRegions: Sendable, Equatable {
       "head",
       """
       HEAD HEADNECK BRAIN* SKULL CRANIAL CRANIUM CRANE CRANIO CRANEO CEREBR* KOPF SCHAEDEL* \
-      SCHÄDEL* HIRN* CCT TETE ORBIT* SINUS SINUSES NNH SELLA PITUITARY IAC FACE FACIAL ENCEFALO
+      SCHÄDEL* HIRN* CCT TETE ORBIT* SINUS SINUSES NNH SELLA PITUITARY IAC FACIAL ENCEFALO
       """
     ),
     ("neck", "NECK* HALS COU CUELLO COLLO CAROTID* THYROID LARYNX"),
     (
       "chest",
-      "CHEST* THORAX* TORAX TÓRAX TORACE LUNG* PULMON* CXR HRCT CTPA MEDIASTIN* RIB RIBS"
+      """
+      CHEST* THORAX* TORAX TÓRAX TORACE LUNG LUNGS LUNGE LUNGEN LUNGENFENSTER LUNGENEMBOLIE \
+      PULMON* CXR HRCT CTPA MEDIASTIN* RIB RIBS
+      """
     ),
     ("heart", "HEART CARDIAC CORONARY HERZ COEUR"), ("breast", "BREAST* MAMM* SEIN"),
     (
       "abdomen",
       """
-      ABD ABDO* ABDPEL* ADDOME BAUCH* LIVER LEBER FOIE PANCREA* PANKREAS KIDNEY* RENAL NIERE* \
-      ADRENAL* SPLEEN MRCP COLON BOWEL KUB
+      ABD ABDO* ABDPEL* ADDOME BAUCH OBERBAUCH* UNTERBAUCH* LIVER LEBER FOIE PANCREA* PANKREAS \
+      KIDNEY* RENAL NIERE NIEREN NEBENNIERE* ADRENAL* SPLEEN MRCP COLON BOWEL KUB
       """
     ),
     ("pelvis", "PEL PELV* BECKEN* BASSIN PROSTA* BLADDER UTERUS RECTUM"),

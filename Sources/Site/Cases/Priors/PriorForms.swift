@@ -18,7 +18,7 @@ extension PriorChoice {
 
   private var reason: (name: String, text: String) {
     switch obstacle {
-    case .firstStudy: ("first_study", "The patient has no earlier study.")
+    case .firstStudy: ("first_study", "No study of the patient is known to be earlier.")
     case .noScan: ("no_scan", "The series is no DICOM scan, so it has no priors.")
     case .noDate: ("no_date", "The study states no date, so no study is known to be earlier.")
     case .undecided:

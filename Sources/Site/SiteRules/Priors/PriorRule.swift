@@ -74,6 +74,9 @@ package enum PriorRule {
     let planes = Set([series.dicom.plane, current.dicom.plane])
     guard series.isScan, series.modality == current.modality, planes.subtracting([""]).count < 2
     else { return nil }
+    let limbs = [series.regions.limbs, current.regions.limbs]
+    let areStated = !series.regions.stated.isEmpty && !current.regions.stated.isEmpty
+    if areStated, limbs[0] != limbs[1], limbs[0].isDisjoint(with: limbs[1]) { return nil }
     var found = Candidate(series: series)
     func doubt(_ what: String) {
       found.needsLikeness = true
