@@ -79,8 +79,11 @@ package struct ExportManifest {
   /// format, such as ".dcm", is appended.
   package static func name(of file: FileMetadata?, or fallback: String) -> String {
     let name = safe(file?.fileName ?? "", or: fallback)
-    return hasHarmlessEnding(name) ? name : name + "." + (endings[file?.format ?? ""] ?? "dcm")
+    return hasHarmlessEnding(name) ? name : name + "." + ending(of: file?.format ?? "")
   }
+
+  /// Returns the usual ending of a format's files, without the dot.
+  package static func ending(of format: String) -> String { endings[format] ?? "dcm" }
 
   private static let endings = ["png": "png", "jpeg": "jpg", "tiff": "tif", "nifti": "nii"]
 

@@ -122,7 +122,8 @@ def test_a_researcher_gets_a_set_only_through_the_gate(lab):
     sites.upload([changed(one, Laterality="R") for one in made[0]])
     cluster.command("rm", ids[1])
     assert contents(researcher.datasets["open"]) == before
-    cluster.command("admin", "study", "withhold", "--patient", made[1][0].PatientID)
+    # The command finds no visible file of this patient, but it records the objection.
+    assert sites.run("admin", "study", "withhold", "--patient", made[1][0].PatientID)[0] == 66
     cluster.command("admin", "review", before[ids[2]][0]["files"][0], "--block")
     assert "like Dr Quandt" in data.classes
     cluster.command("admin", "review", "--diagnosis", "like Dr Quandt", "--block")

@@ -156,6 +156,9 @@ def test_each_format_has_its_values(lab):
         stated = findings[list(expected).index(name)]
         assert list(item["label"]) == [value in stated for value in data.classes]
         assert np.isnan(item["affine"]).all() != (name == "volume.nii.gz")
+    sites.cluster.command("dataset", "get", "mixed", "-o", (fetched := lab.folder()))
+    endings = sorted("".join(path.suffixes) for path in fetched.glob("train/*/*"))
+    assert endings == [".dcm", ".dcm", ".nii.gz", ".png", ".png"]
 
 
 def test_the_notebook_trains_a_model_on_a_frozen_set(lab, monkeypatch):

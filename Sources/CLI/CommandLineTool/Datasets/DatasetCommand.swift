@@ -201,8 +201,7 @@ struct DatasetCommand: ClusterCommand {
       try Runtime.disk.createDirectories(parent, mode: 0o700)
       for (at, id) in one.fileIDs.enumerated() {
         let name = String("0000\(at)".suffix(5)) + "-\(id)"
-        let file = ExportManifest.name(of: FileMetadata(format: one.format), or: "f" + name)
-        files.append((id, "\(parent)/\(file.dropFirst())"))
+        files.append((id, "\(parent)/\(name).\(ExportManifest.ending(of: one.format))"))
       }
     }
     var failures: [CommandFailure] = []
@@ -216,6 +215,11 @@ struct DatasetCommand: ClusterCommand {
     guard failures.isEmpty else {
       sheet.output.fail(items: failures)
       return .someFailed
+    }
+    // Readers of NIfTI know a compressed file only by its name.
+    for file in files where file.path.hasSuffix(".nii") {
+      let start = try Runtime.disk.open(file.path, mode: .readOnly).read(at: 0, count: 2)
+      if start == [0x1F, 0x8B] { try Runtime.disk.rename(file.path, to: file.path + ".gz") }
     }
     let lines = cases.map(\.json) + [set.json(with: card ?? DatasetCard())]
     try Runtime.disk.write(
