@@ -96,7 +96,8 @@ public struct NearCopies: Sendable {
     for one in members.indices {
       for (other, distance) in graph.neighbours(of: one) {
         let ends = [members[one], members[other]].sorted { pictures[$0].item < pictures[$1].item }
-        let (first, second) = (pictures[ends[0]], pictures[ends[1]])
+        let first = pictures[ends[0]]
+        let second = pictures[ends[1]]
         let isSame = first.descriptor.distance(to: second.descriptor) < Self.sameBelow
         let usual = min(graph.usualDistance(of: one), graph.usualDistance(of: other))
         guard isSame || Float(distance) < limit(first, second, distance) * Float(usual) else {

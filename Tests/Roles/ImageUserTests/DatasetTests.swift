@@ -145,7 +145,10 @@ import Testing
     try await freeze()
     #expect(await refusalOf { _ = try await read(at: researcher) }?.code == .notFound)
     #expect(await refusalOf { try await freeze(at: researcher) }?.code == .alreadyExists)
-    let open = try await freeze { ($0.name, $0.pseudonymised) = ("open", true) }
+    let open = try await freeze {
+      $0.name = "open"
+      $0.pseudonymised = true
+    }
     #expect(open.leftOut == [DatasetOmission(reason: "withheld", series: 1)])
     #expect(
       try await researcher.datasets().sets.map { [$0.name] + $0.leftOut.map(\.reason) } == [
