@@ -195,7 +195,8 @@ def test_the_command_line_fetches_a_set_and_refuses_what_is_wrong(lab):
     other = sites.cluster.admit("rolf", "reader")
     assert sites.run("dataset", "delete", "belly:1", config=other)[0] == 77
     officer = sites.cluster.admit("olga", "officer")
-    asked = ["dataset", "list", "--patient", made[1][0].PatientID]
+    assert sites.run("dataset", "list", "--patient", made[1][0].PatientID, config=officer)[0] == 77
+    asked = ["dataset", "list", "--patient", id_of(sites, made[1], "patient_id")]
     assert [line["name"] for line in sites.cluster.command(*asked, config=officer)] == ["belly"]
     assert sites.run("dataset", "cases", "belly", config=officer)[0] == 77
     assert sites.cluster.command("dataset", "delete", "belly:1", config=officer)[0]["deleted"]
