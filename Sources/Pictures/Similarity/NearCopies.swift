@@ -70,8 +70,9 @@ public struct NearCopies: Sendable {
     }
     let embedded = pictures.indices.filter { pictures[$0].sketch != nil }
     let counts = Dictionary(embedded.map { (pictures[$0].item, 1) }, uniquingKeysWith: +)
+    let sketch: (Picture) -> Descriptor = { $0.sketch ?? $0.descriptor }
     for (_, some) in Dictionary(grouping: embedded, by: { pictures[$0].encoder }) {
-      found += pairs(among: some, by: { $0.sketch ?? $0.descriptor }) { one, other, distance in
+      found += pairs(among: some, by: sketch) { one, other, distance in
         guard Float(distance) < 0.1 * Self.sketchSquare else { return 0 }
         // Among the many slices of two series, some are that close by chance.
         let areSingle = counts[one.item] == 1 && counts[other.item] == 1
