@@ -131,7 +131,7 @@ def records(path):
 
 
 def dcmtk_finds(folder, paths):
-    """DCMTK loads the DICOMDIR by its offsets. Returns the number of files whose record it finds."""
+    """DCMTK loads the DICOMDIR by its offsets. Returns for how many files it finds a record."""
     assert run("dcmdump", folder / "DICOMDIR").stderr == ""
     options = ["--append", "-Nxc", "-Nec", "-Nrc", "--invent", "--invent-patient-id"]
     files = [Path(path).relative_to(folder) for path in paths.values()]
