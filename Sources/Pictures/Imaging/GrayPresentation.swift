@@ -143,10 +143,13 @@ struct GrayPresentation: Sendable {
   private func padding(or fill: ClosedRange<Double>?) -> Padding? {
     guard let stored = pixels.padding, case let all = pixels.values.extremes, all.overlaps(stored)
     else { return fill.map { Padding(values: $0, isOnlyAtEnds: false) } }
-    // Scanners also declare the darkest value of their noise, which would give black specks.
-    let darkest = pixels.isInverted ? all.upperBound : all.lowerBound
-    if stored == darkest...darkest, case .codes(let codes, let first) = pixels.values,
-      let next = UInt16(exactly: Int(darkest) - first + (pixels.isInverted ? -1 : 1)),
+    // Scanners also declare a dark value of their noise, which would give black specks. Lossy
+    // compression adds values below it.
+    let place = range.fraction(pixels.rescale(stored.lowerBound))
+    let isDark = (pixels.isInverted ? 1 - place : place) < 0.125
+    if isDark, stored.lowerBound == stored.upperBound,
+      case .codes(let codes, let first) = pixels.values,
+      let next = UInt16(exactly: Int(stored.lowerBound) - first + (pixels.isInverted ? -1 : 1)),
       codes.contains(next)
     {
       return nil

@@ -105,6 +105,13 @@ import Testing
     #expect(greys(slice)[0] == grey)
   }
 
+  @Test func noiseBelowThePaddingOfALossyCopyLeavesNoStreaks() throws {
+    let slice = try frame(
+      [5, 3, 6, 300], columns: 4, [.windowCenter: "105", .windowWidth: "400"]
+    ) { $0.set(DicomTag(0x0028, 0x0120, .us), 5) }
+    #expect(greys(slice)[0] == 64)
+  }
+
   @Test func aConcaveShutterHidesItsGapInItsOwnGrey() throws {
     let film = try frame(
       [Int](repeating: 255, count: 35), columns: 7,
