@@ -116,7 +116,7 @@ import Testing
     let found = match(
       Array(stride(from: 0, to: 840, by: 28)), Array(stride(from: 300 + start, to: 700, by: 28)),
       look: body)
-    #expect(abs(found.millimetres - 100) <= 5 && found.isSure)
+    #expect(abs(found.millimetres - 100) < LevelMatcher.toleranceMillimetres && found.isSure)
   }
 
   @Test func seriesWithoutACommonPartAreUnsure() {
