@@ -148,6 +148,14 @@ def test_a_second_export_of_a_series_is_no_further_volume(load):
         assert np.array_equal(load(slices + again).values, array(slices))
 
 
+def test_a_series_in_both_forms_is_not_twice_as_long(load):
+    slices = stack(3, same := patient())
+    whole = enhanced(slices)
+    whole.update(same)
+    with pytest.warns(UserWarning, match="stack=1 is left out: 3 slices"):
+        assert np.array_equal(load([*slices, whole]).values, array(slices))
+
+
 def test_a_missing_slice_is_named_and_the_rest_can_be_resampled(hospital, store):
     slices = stack(6)
     stored = store(slices[:3] + slices[4:])

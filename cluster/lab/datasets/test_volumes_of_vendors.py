@@ -63,8 +63,11 @@ def misplacement(volume, folder):
 
 def compare(db, folder):
     """Returns the kind of a series, whether its values equal dcm2niix's, and the error in mm."""
+    series = db.upload(folder).series_id[0]
     with warnings.catch_warnings(action="ignore"):
-        volume = db.volume(db.upload(folder).series_id[0])
+        volume = db.volume(series)
+    # The classic and the enhanced export of a series can have the same UID.
+    db.remove(series)
     # -p n applies the standard's rescaling also to files of Philips.
     run("dcm2niix", "-p", "n", "-b", "n", "-f", "peer", folder)
     paths = [
@@ -97,13 +100,14 @@ def test_volumes_equal_those_of_dcm2niix(lab, options, new_hospital):
     run(ROOT / "cluster/install-dependencies.sh", "dcm2niix", seconds=600)
     db = new_hospital().db
     folders = collections.defaultdict(lab.folder)
-    for number, file in enumerate(exported_files(source)):
-        tags = ["Manufacturer", "SeriesInstanceUID", "SOPClassUID", "PixelData"]
+    for file in exported_files(source):
+        tags = ["Manufacturer", "SeriesInstanceUID", "SOPClassUID", "SOPInstanceUID", "PixelData"]
         scan = pydicom.dcmread(io.BytesIO(file), specific_tags=tags)
         if "PixelData" in scan:
             maker = (scan.get("Manufacturer") or "none").upper().replace("_", " ").split()[0]
             key = maker, scan.SeriesInstanceUID, scan.SOPClassUID
-            (folders[key] / f"{number}.dcm").write_bytes(file)
+            # Some public sets have the same file.
+            (folders[key] / f"{scan.SOPInstanceUID}.dcm").write_bytes(file)
     rows = []
     for (maker, series, _), folder in sorted(folders.items()):
         rows.append([maker, *compare(db, folder)])

@@ -50,6 +50,8 @@ package struct VolumeFile: Sendable {
   let instanceNumber: Int?
   let isMagneticResonance: Bool
   let isLocalizer: Bool
+  /// Whether the file has functional groups. A series can have its slices in both forms.
+  let isEnhanced: Bool
   let isColour: Bool
   /// The number of positions in the series, if the file states it reliably.
   let statedPositions: Int?
@@ -91,6 +93,7 @@ package struct VolumeFile: Sendable {
     self.columns = columns
     self.rows = rows
     instanceNumber = set.integer(.instanceNumber)
+    isEnhanced = !set.items(.frameGroups).isEmpty
     isMagneticResonance = set.string(.modality) == "MR"
     isLocalizer = Exclusion(imageType: set.string(.imageType) ?? "", modality: "") == .localizer
     let ofPhilips = PrivateBlocks(set).numbers(.philips, 0x18, .sl).first

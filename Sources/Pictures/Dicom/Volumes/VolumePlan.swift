@@ -15,11 +15,13 @@ package struct VolumePlan: Sendable {
     let size: SIMD2<Int>
     let isColour: Bool
     let isLocalizer: Bool
+    let isEnhanced: Bool
     var right: PatientVector?
     var down: PatientVector?
 
     func isOfKind(of other: Shape) -> Bool {
       (size, isColour, isLocalizer) == (other.size, other.isColour, other.isLocalizer)
+        && isEnhanced == other.isEnhanced
     }
 
     func fits(_ other: Shape) -> Bool {
@@ -41,7 +43,7 @@ package struct VolumePlan: Sendable {
       for slice in file.slices {
         let shape = Shape(
           size: file.sliceSize, isColour: file.isColour, isLocalizer: file.isLocalizer,
-          right: slice.plane?.right, down: slice.plane?.down)
+          isEnhanced: file.isEnhanced, right: slice.plane?.right, down: slice.plane?.down)
         let known =
           groupOfShape[shape] ?? shapes.prefix(Self.comparedStacks).firstIndex(where: shape.fits)
         if known == nil {
