@@ -70,8 +70,9 @@ public struct NearCopies: Sendable {
     }
     let embedded = pictures.indices.filter { pictures[$0].sketch != nil }
     let counts = Dictionary(embedded.map { (pictures[$0].item, 1) }, uniquingKeysWith: +)
+    let sketch: (Picture) -> Descriptor = { $0.sketch ?? $0.descriptor }
     for (_, some) in Dictionary(grouping: embedded, by: { pictures[$0].encoder }) {
-      found += pairs(among: some, by: { $0.sketch ?? $0.descriptor }) { one, other, distance in
+      found += pairs(among: some, by: sketch) { one, other, distance in
         guard Float(distance) < 0.1 * Self.sketchSquare else { return 0 }
         // Among the many slices of two series, some are that close by chance.
         let areSingle = counts[one.item] == 1 && counts[other.item] == 1
@@ -96,7 +97,8 @@ public struct NearCopies: Sendable {
     for one in members.indices {
       for (other, distance) in graph.neighbours(of: one) {
         let ends = [members[one], members[other]].sorted { pictures[$0].item < pictures[$1].item }
-        let (first, second) = (pictures[ends[0]], pictures[ends[1]])
+        let first = pictures[ends[0]]
+        let second = pictures[ends[1]]
         let isSame = first.descriptor.distance(to: second.descriptor) < Self.sameBelow
         let usual = min(graph.usualDistance(of: one), graph.usualDistance(of: other))
         guard isSame || Float(distance) < limit(first, second, distance) * Float(usual) else {

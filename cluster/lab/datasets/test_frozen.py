@@ -122,7 +122,8 @@ def test_a_researcher_gets_a_set_only_through_the_gate(lab):
     sites.upload([changed(one, Laterality="R") for one in made[0]])
     cluster.command("rm", ids[1])
     assert contents(researcher.datasets["open"]) == before
-    cluster.command("admin", "study", "withhold", "--patient", made[1][0].PatientID)
+    # The command finds no visible file of this patient, but it records the objection.
+    assert sites.run("admin", "study", "withhold", "--patient", made[1][0].PatientID)[0] == 66
     cluster.command("admin", "review", before[ids[2]][0]["files"][0], "--block")
     assert "like Dr Quandt" in data.classes
     cluster.command("admin", "review", "--diagnosis", "like Dr Quandt", "--block")
@@ -194,7 +195,8 @@ def test_the_command_line_fetches_a_set_and_refuses_what_is_wrong(lab):
     other = sites.cluster.admit("rolf", "reader")
     assert sites.run("dataset", "delete", "belly:1", config=other)[0] == 77
     officer = sites.cluster.admit("olga", "officer")
-    asked = ["dataset", "list", "--patient", made[1][0].PatientID]
+    assert sites.run("dataset", "list", "--patient", made[1][0].PatientID, config=officer)[0] == 77
+    asked = ["dataset", "list", "--patient", id_of(sites, made[1], "patient_id")]
     assert [line["name"] for line in sites.cluster.command(*asked, config=officer)] == ["belly"]
     assert sites.run("dataset", "cases", "belly", config=officer)[0] == 77
     assert sites.cluster.command("dataset", "delete", "belly:1", config=officer)[0]["deleted"]
