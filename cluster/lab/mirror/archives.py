@@ -114,7 +114,7 @@ def real_studies(series: Path, count: int, size: int) -> Iterator[File]:
         for at, path in enumerate(itertools.islice(sources, size)):
             data = pydicom.dcmread(path)
             data.StudyInstanceUID, data.SeriesInstanceUID = study, f"{study}.1"
-            data.SOPInstanceUID = data.file_meta.MediaStorageSOPInstanceUID = f"{study}.1.{at}"
+            data.SOPInstanceUID = f"{study}.1.{at}"
             data.PatientID, data.StudyDate = f"K{number:08}", f"{day:%Y%m%d}"
             yield as_file(data)
 
