@@ -136,8 +136,14 @@ def dcmtk_finds(folder, paths):
     options = ["--append", "-Nxc", "-Nec", "-Nrc", "--invent", "--invent-patient-id"]
     files = [Path(path).relative_to(folder) for path in paths.values()]
     remarks = run("dcmmkdir", *options, *files, cwd=folder, check=False).stderr
-    assert "DICOMDIR" not in remarks
+    assert "DICOMDIR" not in remarks.replace("no good files: DICOMDIR not created", "")
     return remarks.count("directory record for this SOP instance already exists")
+
+
+def is_unknown_to_dcmtk(path):
+    """Whether dcmmkdir cannot look the file up: its UIDs have the type UN, or it has no patient."""
+    data = pydicom.dcmread(path, stop_before_pixels=True)
+    return data.get_item("SOPClassUID").VR == "UN" or not data.get("PatientID")
 
 
 def test_dcmtk_makes_the_same_records_and_orthanc_imports_the_zip(lab, clinic):
@@ -263,7 +269,9 @@ def test_real_files_make_media_that_dcmtk_and_orthanc_accept(lab, data):
         counts["others"] += others
         if not paths:
             continue
-        counts["found by DCMTK"] += dcmtk_finds(folder, paths)
+        found = dcmtk_finds(folder, paths)
+        assert found >= len(paths) - sum(map(is_unknown_to_dcmtk, paths.values()))
+        counts["found by DCMTK"] += found
         answer = pacs.http.post("instances", content=file.read_bytes()).raise_for_status().json()
         counts["media"] += 1
         counts["files"] += len(paths)
