@@ -28,18 +28,19 @@ struct JoinedRows: Sendable {
   }
 
   init(_ record: ObjectRecord, keys ring: KeyRing) throws(PipelineError) {
-    func row(_ kind: RowKind, _ id: [UInt8]?) throws(PipelineError) -> SealedRow {
-      guard let row = record.rows.first(where: { $0.kind == kind && $0.id == id }) else {
+    // If this returned the row, optimised code would seem to throw (see CONTRIBUTING.md).
+    func place(_ kind: RowKind, _ id: [UInt8]?) throws(PipelineError) -> Int {
+      guard let at = record.rows.firstIndex(where: { $0.kind == kind && $0.id == id }) else {
         throw .malformedRecord("it lacks the row '\(RowName(kind, id ?? []))'")
       }
-      return row
+      return at
     }
     guard Set(record.rows.map(\.name)).count == record.rows.count else {
       throw .malformedRecord("it has a row twice")
     }
-    let objectRow = try row(.object, record.objectID)
-    let series = try row(.series, objectRow.facts?.parent)
-    let study = try row(.study, series.facts?.parent)
+    let objectRow = try record.rows[place(.object, record.objectID)]
+    let series = try record.rows[place(.series, objectRow.facts?.parent)]
+    let study = try record.rows[place(.study, series.facts?.parent)]
     guard let seriesID = SeriesID(series.id), let studyID = StudyID(study.id),
       let patientID = PatientID(study.facts?.parent ?? [])
     else { throw .malformedRecord("a row names no parent") }
