@@ -18,6 +18,7 @@ from cluster.lab.dicom.objects import encoded, scan
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import library
 from cluster.lab.harness import Lab, free_port, timed, wait_for
+from cluster.lab.page.test_scripts import processor_seconds
 from cluster.lab.page.test_training import COPIES
 
 SERIES, SLICES, WORKERS = 16, 64, 4
@@ -96,7 +97,10 @@ def test_four_workers_load_faster_than_from_orthanc(lab, options):
 
 
 def seconds_to_freeze(lab, count):
-    """The series are those of the catalogue's benchmarks: real records, but no pixels."""
+    """Returns the daemons' processor time.
+
+    The series are those of the catalogue's benchmarks: real records, but no pixels.
+    """
     with Lab(lab.folder()) as own:
         cluster = own.cluster("--masters", 1, "--slaves", 3, "--no-repair", "--no-web")
         (path := own.folder() / "model.dcm").write_bytes(encoded(scan()))
@@ -108,12 +112,18 @@ def seconds_to_freeze(lab, count):
             lambda: not cluster.attempt("ls", "--patient", "unknown")[0],
             seconds=LONG_SECONDS,
         )
-        runs = [timed(lambda n=n: cluster.command("dataset", "freeze", n)) for n in "abc"]
-        assert [lines[0]["frozen_cases"] for _, lines in runs] == [count] * 3
+        costs = []
+        for name in "abc":
+            before = processor_seconds(cluster)
+            seconds, [card] = timed(
+                lambda name=name: cluster.command("dataset", "freeze", name, seconds=LONG_SECONDS)
+            )
+            costs.append(processor_seconds(cluster) - before)
+            assert card["frozen_cases"] == count
+            print(f"  {count:,} series: {seconds:.2f} s, computing {costs[-1]:.2f} s", flush=True)
         reading = timed(lambda: cluster.command("dataset", "show", "a"))[0]
-        times = [round(seconds, 2) for seconds, _ in runs]
-        print(f"  {count:,} series: frozen in {times} s, card in {reading:.2f} s", flush=True)
-        return statistics.median(times)
+        print(f"  the card: {reading:.2f} s", flush=True)
+        return statistics.median(costs)
 
 
 @pytest.mark.timeout(4 * 3600)
