@@ -76,11 +76,13 @@ extension ExportCommand {
     let progress = ProgressLine(output)
     defer { progress.end() }
     var writtenBytes: UInt64 = 0
-    let zip = try ZipStream(proceed: { try Task.checkCancellation() }) {
-      try file.write($0)
-      writtenBytes += UInt64($0.count)
-      progress.show("\(writtenBytes >> 20) MiB written")
-    }
+    let zip = try ZipStream(
+      proceed: { try Task.checkCancellation() },
+      send: {
+        try file.write($0)
+        writtenBytes += UInt64($0.count)
+        progress.show("\(writtenBytes >> 20) MiB written")
+      })
     let counts = try await during("writing \(printable(folder))") {
       try await export.write(to: zip, from: site)
     }
