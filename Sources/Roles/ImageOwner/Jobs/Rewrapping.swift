@@ -58,15 +58,10 @@ struct Rewrapping: Sendable {
   }
 
   /// Commits the rows, and returns how many were written. A row that somebody has changed meanwhile
-  /// already has the current keys; halving the batch finds that row and skips it.
+  /// already has the current keys.
   private func commit(_ rows: [PlainRow]) async throws -> Int {
-    do {
-      try await owner.rows.commit(rows, .background())
-      return rows.count
-    } catch let refusal as RPCError where refusal.reason == .rowChanged {
-      let half = rows.count / 2
-      return half == 0 ? 0 : try await commit(Array(rows[..<half])) + commit(Array(rows[half...]))
-    }
+    let changed = try await owner.rows.commitUnchanged(rows[...], .background())
+    return rows.count - changed.count
   }
 
   /// Masks the codes under closed keys anew, and returns the number of their objects.

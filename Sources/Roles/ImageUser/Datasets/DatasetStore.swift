@@ -126,22 +126,11 @@ struct DatasetStore: Sendable {
     var refused: Set<UInt32> = []
     var start = 0
     for part in all.parts(ofBytes: RowLimits.commitBytes, sizeBytes: RowCipher.maximumBytes) {
-      refused.formUnion(try await commit(part[...]).map { cases[start + $0].number })
+      let changed = try await rows.commitUnchanged(part[...], context)
+      refused.formUnion(changed.map { cases[start + $0].number })
       start += part.count
     }
     return refused
-  }
-
-  /// Commits rows, and returns the places of those in conflict. Halving finds them.
-  private func commit(_ part: ArraySlice<PlainRow>) async throws -> [Int] {
-    do {
-      try await rows.commit(Array(part), context)
-      return []
-    } catch let refusal as RPCError where refusal.reason == .rowChanged {
-      if part.count == 1 { return [part.startIndex] }
-      let half = part.count / 2
-      return try await commit(part.prefix(half)) + commit(part.dropFirst(half))
-    }
   }
 
   /// Makes a set whose cases are written visible. Throws if its version is taken.
@@ -193,12 +182,12 @@ struct DatasetStore: Sendable {
         row.delete()
         return row
       }
-      _ = try await commit(deletions[...])
+      _ = try await rows.commitUnchanged(deletions[...], context)
     }
     mark = next(try await row(name))
     guard mark.version > 1 else { return }
     mark.delete()
-    _ = try await commit([mark])
+    _ = try await rows.commitUnchanged([mark], context)
   }
 
   /// Deletes what daemons have left behind that ended while they froze or deleted a set.

@@ -78,6 +78,22 @@ public struct SiteRows: Sendable {
     try await sealing(rows) { try await send($0, context) }
   }
 
+  /// Commits those rows that nobody has changed meanwhile, and returns the indices of the others.
+  /// Halving finds them.
+  package func commitUnchanged(_ rows: ArraySlice<PlainRow>, _ context: CallContext) async throws
+    -> [Int]
+  {
+    do {
+      try await commit(Array(rows), context)
+      return []
+    } catch let refusal as RPCError where refusal.reason == .rowChanged {
+      let half = rows.count / 2
+      if half == 0 { return Array(rows.indices) }
+      return try await commitUnchanged(rows.prefix(half), context)
+        + commitUnchanged(rows.dropFirst(half), context)
+    }
+  }
+
   /// Sends a commit of rows to the leader, and repeats it until the leader answers or the caller
   /// has given up.
   public func send(_ commit: RowCommit, _ context: CallContext) async throws -> CommitReply {
