@@ -58,7 +58,7 @@ class Reader:
 
     def files(self, case: Json) -> list[bytes]:
         try:
-            files = list(self._contents([case], converts=False))
+            files = [bytes(file) for file in self._contents([case], converts=False)]
         finally:
             self.confirm([case])
         return files
@@ -84,7 +84,7 @@ class Reader:
             seen.add(case["number"])
         return loaded
 
-    def _contents(self, cases: Sequence[Json], converts: bool) -> Iterator[bytes]:
+    def _contents(self, cases: Sequence[Json], converts: bool) -> Iterator[memoryview]:
         files = [
             {"id": id, "frames": max(1, case["slices"] // len(case["files"]))}
             for case in cases
@@ -93,7 +93,7 @@ class Reader:
         form = "pseudonymised" if self.about["pseudonymised"] else "original"
         return _originals.frozen(self._http, files, form, converts)
 
-    def _take(self, case: Json, contents: Iterator[bytes], batch: Sequence[Json]) -> Arrays:
+    def _take(self, case: Json, contents: Iterator[memoryview], batch: Sequence[Json]) -> Arrays:
         try:
             files = list(itertools.islice(contents, len(case["files"])))
         except Error as error:
@@ -114,9 +114,9 @@ class Reader:
             self._cache.write(self.about["id"], case["number"], self._allow_missing, arrays)
         return arrays
 
-    def _decode(self, case: Json, files: list[bytes]) -> Arrays:
+    def _decode(self, case: Json, files: list[memoryview]) -> Arrays:
         if case["format"] == "nifti":
-            return _of_volume(_volume.of_nifti(files[0]))
+            return _of_volume(_volume.of_nifti(bytes(files[0])))
         if case["format"] != "dicom":
             return _of_frames([frame for file in files for frame in _frames_of_picture(file)])
         names = [{"id": id} for id in case["files"]]
@@ -145,7 +145,7 @@ def _of_frames(frames: list[NDArray[Any]]) -> Arrays:
     return image[:, 0] if len(frames) == 1 else image, _no_affine()
 
 
-def _frames_of_picture(file: bytes) -> Iterator[NDArray[Any]]:
+def _frames_of_picture(file: memoryview) -> Iterator[NDArray[Any]]:
     """Pictures are turned as their files say, and lose their palette and their transparency."""
     for frame in ImageSequence.Iterator(Image.open(io.BytesIO(file))):
         upright = ImageOps.exif_transpose(frame) or frame

@@ -14,7 +14,7 @@ FRAMES = 24
 REQUESTS_AT_ONCE = 3
 
 
-def uncompressed(http: Connection, files: list[dict[str, Any]]) -> Iterator[bytes]:
+def uncompressed(http: Connection, files: list[dict[str, Any]]) -> Iterator[memoryview]:
     """Yields the files of a case in their order. The server converts only those that need it."""
     plain = (ExplicitVRLittleEndian, ImplicitVRLittleEndian)
 
@@ -27,18 +27,18 @@ def uncompressed(http: Connection, files: list[dict[str, Any]]) -> Iterator[byte
 
 def frozen(
     http: Connection, files: list[dict[str, Any]], form: str, converts: bool
-) -> Iterator[bytes]:
+) -> Iterator[memoryview]:
     """Yields files of a data set, also those that were removed or replaced since."""
     return _in_order(lambda batch: _fetch(http, batch, uncompressed=converts, frozen=form), files)
 
 
 def _in_order(
     fetch: Callable[[list[dict[str, Any]]], list[memoryview]], files: list[dict[str, Any]]
-) -> Iterator[bytes]:
+) -> Iterator[memoryview]:
     batches = in_batches(files, FRAMES, FRAMES, lambda file: file["frames"])
     for _, answers in in_parallel(fetch, batches, REQUESTS_AT_ONCE):
         while answers:
-            yield bytes(answers.pop(0))
+            yield answers.pop(0)
 
 
 def _fetch(http: Connection, files: list[dict[str, Any]], **params: Any) -> list[memoryview]:

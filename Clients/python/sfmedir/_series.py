@@ -23,7 +23,7 @@ from sfmedir._http import Connection, Error
 Json = dict[str, Any]
 LPS_TO_RAS = np.array([-1.0, -1, 1])
 ADVICE = " With allow_missing=True you get what is there."
-PIXEL_DATA = b"\xe0\x7f\x10\x00"
+PIXEL_DATA = re.compile(b"\xe0\x7f\x10\x00")
 # The series header of Siemens has about 100 kB in each file, and no geometry.
 SIEMENS_PROTOCOL = re.compile(rb"\x29\x00\x20[\x10-\xff](?:OB\0\0|UN\0\0)?(....)(?=SV10)", re.S)
 
@@ -64,7 +64,7 @@ def fetch(http: Connection, id: str, **options: Any) -> _volume.Volume:
 
 def load(
     http: Connection,
-    contents: Iterable[bytes],
+    contents: Iterable[memoryview],
     files: Sequence[Json] | None = None,
     *,
     stack: int = 0,
@@ -114,7 +114,7 @@ def load(
 class _File:
     """The bytes of a DICOM file, and the place of its pixels."""
 
-    def __init__(self, content: bytes, name: str):
+    def __init__(self, content: memoryview, name: str):
         self.content, self.name = content, name
         self._frames: NDArray[Any] | None = None
         # Nearly all files end with their pixels, which then need no parser.
@@ -123,9 +123,8 @@ class _File:
         self.start = self._parsed_start() if start is None else start
 
     def _start_of_last_value(self) -> int | None:
-        tag = -1
-        while (tag := self.content.find(PIXEL_DATA, tag + 1)) >= 0:
-            start = tag + (12 if self.content[tag + 4 : tag + 6] in (b"OW", b"OB") else 8)
+        for tag in (found.start() for found in PIXEL_DATA.finditer(self.content)):
+            start = tag + (12 if bytes(self.content[tag + 4 : tag + 6]) in (b"OW", b"OB") else 8)
             length = int.from_bytes(self.content[start - 4 : start], "little")
             if length and start + length == len(self.content):
                 return start
@@ -144,10 +143,10 @@ class _File:
 
     @property
     def pixels(self) -> memoryview:
-        return memoryview(self.content)[self.start :]
+        return self.content[self.start :]
 
     def header(self) -> bytes:
-        header = self.content[: self.start]
+        header = bytes(self.content[: self.start])
         if len(header) > 16_000 and (found := SIEMENS_PROTOCOL.search(header)):
             end = found.end() + int.from_bytes(found[1], "little")
             # Inside a sequence, the cut would spoil the length of an item. The functional groups
@@ -173,6 +172,8 @@ class _File:
             stored = np.frombuffer(self.pixels, f"<{'i' if form['signed'] else 'u'}{width}", count)
             # The unused bits can hold an overlay.
             unused = form["bits_allocated"] - form["bits_stored"]
+            if unused and not form["signed"]:
+                return np.asarray(stored & ((1 << form["bits_stored"]) - 1))
             return (stored << unused) >> unused if unused else stored
         scan = pydicom.dcmread(io.BytesIO(self.content), force=True)
         if "TransferSyntaxUID" not in scan.file_meta:
@@ -183,7 +184,7 @@ class _File:
         return np.asarray(scan.pixel_array)
 
     def release(self) -> None:
-        self.content, self._frames = b"", None
+        self.content, self._frames = memoryview(b""), None
 
 
 def _plan(http: Connection, files: list[_File]) -> Json:

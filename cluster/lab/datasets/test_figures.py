@@ -61,6 +61,7 @@ def epochs(data, count):
 
 @pytest.mark.timeout(3600)
 def test_four_workers_load_faster_than_from_orthanc(lab, options):
+    """Only the loader "from the site" has a cache of its own, which serves its second epoch."""
     sources = slices.real(options.series or pytest.skip("needs a CT: set SERIES"))
     sources = [path for path in sources if path.stat().st_size >= 512 * 512 * 2]
     sites = Sites(lab, "--slaves", 5, "--masters", 2, mu="arrival_bytes = 0\n")
@@ -75,25 +76,25 @@ def test_four_workers_load_faster_than_from_orthanc(lab, options):
         head = pydicom.dcmread(paths[0], stop_before_pixels=True)
         uids.append((head.StudyInstanceUID, head.SeriesInstanceUID))
     sites.cluster.command("dataset", "freeze", "ct")
-    # Each first epoch of ours comes from the slaves, because the daemon's cache is empty.
     rates = collections.defaultdict(list)
     for _ in range(3):
         theirs, expected = epochs(FromOrthanc(orthanc.root, uids), 2)
         rates["Orthanc"].append(theirs)
-        for name, cache in [("without a cache", None), ("with a cache", lab.folder())]:
-            sites.cluster.dev("down", "--kill", "mu-1")
-            for path in sites.cluster.folder.glob("state/mu-1/cache/*/*"):
-                path.unlink()
-            sites.cluster.up()
+        sites.cluster.dev("down", "--kill", "mu-1")
+        for path in sites.cluster.folder.glob("state/mu-1/cache/*/*"):
+            path.unlink()
+        sites.cluster.up()
+        # The first loader fills the daemon's cache, as an upload does by default.
+        for name, cache in [("from the slaves", None), ("from the site", lab.folder())]:
             ours, sums = epochs(sites.python.datasets.open("ct", cache=cache), 2)
             assert sums == expected
             rates[name].append(ours)
         print({name: np.round(found[-1]).tolist() for name, found in rates.items()}, flush=True)
     medians = {name: np.median(found, axis=0) for name, found in rates.items()}
     print(pd.DataFrame(medians, index=["first epoch", "second epoch"]).round())
-    for name in ["without a cache", "with a cache"]:
-        assert medians[name][0] >= medians["Orthanc"][0]
-    assert medians["with a cache"][1] >= 2 * medians["Orthanc"][1]
+    assert medians["from the site"][1] >= 2 * medians["Orthanc"][1]
+    assert medians["from the site"][0] >= medians["Orthanc"][0]
+    assert medians["from the slaves"][0] >= medians["Orthanc"][0]
 
 
 def seconds_to_freeze(lab, count):
