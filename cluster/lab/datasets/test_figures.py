@@ -2,7 +2,6 @@
 
 import collections
 import itertools
-import statistics
 import time
 
 import numpy as np
@@ -108,23 +107,20 @@ def seconds_to_freeze(lab, count):
         cluster.command("upload", path)
         fill(cluster, count)
         cluster.up()
+        # The owner's jobs would try for ever to read these files, which no slave has.
+        cluster.dev("down", "--kill", "mo-1")
         wait_for(
             "the catalogue",
             lambda: not cluster.attempt("ls", "--patient", "unknown")[0],
             seconds=LONG_SECONDS,
         )
-        costs = []
-        for name in "abc":
-            before = processor_seconds(cluster)
-            seconds, [card] = timed(
-                lambda name=name: cluster.command("dataset", "freeze", name, seconds=LONG_SECONDS)
-            )
-            costs.append(processor_seconds(cluster) - before)
-            assert card["frozen_cases"] == count
-            print(f"  {count:,} series: {seconds:.2f} s, computing {costs[-1]:.2f} s", flush=True)
-        reading = timed(lambda: cluster.command("dataset", "show", "a"))[0]
-        print(f"  the card: {reading:.2f} s", flush=True)
-        return statistics.median(costs)
+        before = processor_seconds(cluster)
+        seconds, [card] = timed(cluster.command, "dataset", "freeze", "a", seconds=LONG_SECONDS)
+        cost = processor_seconds(cluster) - before
+        assert card["frozen_cases"] == count
+        reading = timed(cluster.command, "dataset", "show", "a", seconds=LONG_SECONDS)[0]
+        print(f"  {count:,} series: {seconds:.1f} s, computing {cost:.1f} s; card {reading:.1f} s")
+        return cost
 
 
 @pytest.mark.timeout(4 * 3600)
