@@ -52,9 +52,9 @@ struct Disks {
     else { return }
     let size = header.dropFirst(16).prefix(4).reversed().reduce(0) { $0 << 8 | Int($1) }
     let start = rest.startIndex + shadow.name.count
-    // If a power failure has taken the last commit, the slave cuts a damaged last record off as a
+    // If a power failure has torn the last commit, the slave cuts a damaged last record off as a
     // torn write (docs/formats/segment.md). That loses the whole shadow, and not one stripe.
-    guard start + size < rest.endIndex else { return }
+    guard start + size + header.count <= rest.endIndex else { return }
     flip(stripe == .first ? start : start + size - 1, in: path, on: slave)
   }
 
