@@ -232,6 +232,11 @@ def test_a_modality_table_and_the_sign_of_stored_bits_are_applied(load):
     assert np.array_equal(volume.values.T, 70 + 10 * (pixels.clip(5, 7) - 5))
     slices = stack(2, pixels=(pixels + 4090) % 4096, PixelRepresentation=1)
     assert np.array_equal(load(slices).values.T, pixels.astype(int) - 6)
+    # The four unused bits have an overlay.
+    slices = stack(2, pixels=pixels)
+    for one, plane in zip(slices, pixels, strict=True):
+        one.PixelData = (plane | 0x9000).tobytes()
+    assert np.array_equal(load(slices).values.T, pixels)
 
 
 def test_the_frames_of_spect_follow_their_signed_spacing(load):
