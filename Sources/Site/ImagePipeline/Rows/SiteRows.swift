@@ -78,8 +78,8 @@ public struct SiteRows: Sendable {
     try await sealing(rows) { try await send($0, context) }
   }
 
-  /// Commits those rows that nobody has changed meanwhile, and returns the indices of the others.
-  /// Halving finds them.
+  /// Commits all rows without a version conflict, and returns the indices of the conflicting rows.
+  /// If a batch has a conflict, each half is committed separately.
   package func commitUnchanged(_ rows: ArraySlice<PlainRow>, _ context: CallContext) async throws
     -> [Int]
   {
