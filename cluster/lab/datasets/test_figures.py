@@ -17,7 +17,6 @@ from cluster.lab.dicom.objects import encoded, scan
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import library
 from cluster.lab.harness import Lab, free_port, timed, wait_for
-from cluster.lab.page.test_scripts import processor_seconds
 from cluster.lab.page.test_training import COPIES
 
 SERIES, SLICES, WORKERS = 16, 64, 4
@@ -97,10 +96,7 @@ def test_four_workers_load_faster_than_from_orthanc(lab, options):
 
 
 def seconds_to_freeze(lab, count):
-    """Returns the daemons' processor time.
-
-    The series are those of the catalogue's benchmarks: real records, but no pixels.
-    """
+    """The series are those of the catalogue's benchmarks: real records, but no pixels."""
     with Lab(lab.folder()) as own:
         cluster = own.cluster("--masters", 1, "--slaves", 3, "--no-repair", "--no-web")
         (path := own.folder() / "model.dcm").write_bytes(encoded(scan()))
@@ -114,13 +110,11 @@ def seconds_to_freeze(lab, count):
             lambda: not cluster.attempt("ls", "--patient", "unknown")[0],
             seconds=LONG_SECONDS,
         )
-        before = processor_seconds(cluster)
         seconds, [card] = timed(cluster.command, "dataset", "freeze", "a", seconds=LONG_SECONDS)
-        cost = processor_seconds(cluster) - before
         assert card["frozen_cases"] == count
         reading = timed(cluster.command, "dataset", "show", "a", seconds=LONG_SECONDS)[0]
-        print(f"  {count:,} series: {seconds:.1f} s, computing {cost:.1f} s; card {reading:.1f} s")
-        return cost
+        print(f"  {count:,} series: {seconds:.1f} s; card {reading:.1f} s")
+        return seconds
 
 
 @pytest.mark.timeout(4 * 3600)
