@@ -19,11 +19,13 @@ static inline size_t rounded_up(size_t count, size_t unit) {
 #include <immintrin.h>
 
 #define AVX2 __attribute__((target("avx2,fma")))
-#define VNNI __attribute__((target("avx2,fma,avx512f,avx512vnni")))
-#define INLINE AVX2 static inline __attribute__((always_inline))
+#define AVX512 __attribute__((target("avx2,fma,avx512f,avx512bw")))
+#define VNNI __attribute__((target("avx2,fma,avx512f,avx512bw,avx512vnni")))
+#define ALWAYS_INLINE static inline __attribute__((always_inline))
+#define INLINE AVX2 ALWAYS_INLINE
 #define UNROLLED _Pragma("clang loop unroll(full)")
 // Computes a value at this place. The compiler would reorder additions, and run out of registers.
-#define KEEP_ORDER(value) __asm__ volatile("" : "+x"(value))
+#define KEEP_ORDER(value) __asm__ volatile("" : "+v"(value))
 
 // The least value of an integer of 1. Squares of much smaller values would underflow.
 #define LEAST_UNIT 1e-15f

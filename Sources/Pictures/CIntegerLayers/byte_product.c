@@ -49,7 +49,8 @@ size_t sfmedir_byte_scratch_floats(size_t rows, size_t inner) {
 enum { INPUT_LENGTH = 192, WEIGHT_LENGTH = 170 };
 
 sfmedir_units sfmedir_best_units(void) {
-  return __builtin_cpu_supports("avx512vnni") ? sfmedir_units_vnni : sfmedir_units_avx2;
+  if (!__builtin_cpu_supports("avx512bw")) return sfmedir_units_avx2;
+  return __builtin_cpu_supports("avx512vnni") ? sfmedir_units_vnni : sfmedir_units_avx512;
 }
 
 bool sfmedir_has_byte_product(size_t inner, size_t columns) {
@@ -172,17 +173,66 @@ INLINE void tile(const int8_t *in, size_t inner, const struct run *run, __m256i 
 // The rounded inputs of a product, and its outputs.
 struct product {
   const int8_t *bytes;
-  const float *units, *bias;
+  const float *units, *panels, *bias;
   float *out;
   size_t rows, inner, columns;
   bool adds;
 };
 
-// Computes all rows of `count` panels, which is 1 or 2, from this column on.
-VNNI static inline __attribute__((always_inline)) void wide_tiles(
-    const struct product p, const float *panels, size_t column, const size_t count) {
-  const struct panel *own[2] = {(const struct panel *)panels,
-                                (const struct panel *)(panels + panel_floats(p.inner))};
+INLINE const struct panel *panel_of(const struct product p, size_t column) {
+  return (const struct panel *)(p.panels + column / COLUMNS * panel_floats(p.inner));
+}
+
+// Writes the outputs of one row and one panel.
+AVX512 ALWAYS_INLINE void put(const struct product p, size_t row, size_t column, __m512i sums) {
+  if (row >= p.rows) return;
+  float *at = p.out + row * p.columns + column;
+  __m512 start = _mm512_loadu_ps(p.bias + column);
+  if (p.adds) start += _mm512_loadu_ps(at);
+  const __m512 scales = _mm512_loadu_ps(panel_of(p, column)->scales) * p.units[row];
+  _mm512_storeu_ps(at, _mm512_fmadd_ps(_mm512_cvtepi32_ps(sums), scales, start));
+}
+
+// Computes all rows of `count` panels, which is 1 or 2, from this column on, as tile() does.
+AVX512 ALWAYS_INLINE void avx512_tiles(const struct product p, size_t column, const size_t count) {
+  const struct panel *own[2] = {panel_of(p, column), panel_of(p, column + COLUMNS)};
+  for (size_t first = 0; first < p.rows; first += ROWS) {
+    __m512i totals[ROWS][2] = {0};
+    const int8_t *in = p.bytes + first * p.inner;
+    for (size_t run = 0; run < p.inner / RUN; run++) {
+      __m512i sums[ROWS][2];
+      UNROLLED for (size_t step = 0; step < RUN / 4; step++, in += 4) {
+        __m512i weights[2];
+        UNROLLED for (size_t k = 0; k < count; k++)
+          weights[k] = _mm512_loadu_si512(own[k]->runs[run].weights[step]);
+        UNROLLED for (size_t r = 0; r < ROWS; r++) {
+          const __m512i row = _mm512_set1_epi32(four_bytes(in + r * p.inner));
+          UNROLLED for (size_t k = 0; k < count; k++) {
+            const __m512i products = _mm512_maddubs_epi16(row, weights[k]);
+            sums[r][k] = step ? _mm512_add_epi16(sums[r][k], products) : products;
+            KEEP_ORDER(sums[r][k]);
+          }
+        }
+      }
+      UNROLLED for (size_t k = 0; k < count; k++) {
+        const __m512i offsets = _mm512_loadu_si512(own[k]->runs[run].offsets);
+        UNROLLED for (size_t r = 0; r < ROWS; r++) {
+          const __m512i sum = _mm512_sub_epi16(sums[r][k], offsets);
+          totals[r][k] =
+              _mm512_add_epi32(totals[r][k], _mm512_madd_epi16(sum, _mm512_set1_epi16(1)));
+        }
+      }
+    }
+    UNROLLED for (size_t r = 0; r < ROWS; r++) {
+      UNROLLED for (size_t k = 0; k < count; k++)
+        put(p, first + r, column + k * COLUMNS, totals[r][k]);
+    }
+  }
+}
+
+// The same with sums in 32 bits.
+VNNI ALWAYS_INLINE void vnni_tiles(const struct product p, size_t column, const size_t count) {
+  const struct panel *own[2] = {panel_of(p, column), panel_of(p, column + COLUMNS)};
   for (size_t first = 0; first < p.rows; first += WIDE_ROWS) {
     __m512i sums[WIDE_ROWS][2];
     UNROLLED for (size_t k = 0; k < count; k++) {
@@ -205,24 +255,22 @@ VNNI static inline __attribute__((always_inline)) void wide_tiles(
       }
     }
     UNROLLED for (size_t r = 0; r < WIDE_ROWS; r++) {
-      if (first + r >= p.rows) continue;
-      UNROLLED for (size_t k = 0; k < count; k++) {
-        float *at = p.out + (first + r) * p.columns + column + k * COLUMNS;
-        __m512 start = _mm512_loadu_ps(p.bias + column + k * COLUMNS);
-        if (p.adds) start += _mm512_loadu_ps(at);
-        const __m512 scales = _mm512_loadu_ps(own[k]->scales) * p.units[first + r];
-        _mm512_storeu_ps(at, _mm512_fmadd_ps(_mm512_cvtepi32_ps(sums[r][k]), scales, start));
-      }
+      UNROLLED for (size_t k = 0; k < count; k++)
+        put(p, first + r, column + k * COLUMNS, sums[r][k]);
     }
   }
 }
 
-VNNI static void wide_product(const struct product p, const float *panels) {
+AVX512 static void avx512_product(const struct product p) {
   size_t column = 0;
-  for (; column + 2 * COLUMNS <= p.columns; column += 2 * COLUMNS)
-    wide_tiles(p, panels + column / COLUMNS * panel_floats(p.inner), column, 2);
-  if (column < p.columns)
-    wide_tiles(p, panels + column / COLUMNS * panel_floats(p.inner), column, 1);
+  for (; column + 2 * COLUMNS <= p.columns; column += 2 * COLUMNS) avx512_tiles(p, column, 2);
+  if (column < p.columns) avx512_tiles(p, column, 1);
+}
+
+VNNI static void vnni_product(const struct product p) {
+  size_t column = 0;
+  for (; column + 2 * COLUMNS <= p.columns; column += 2 * COLUMNS) vnni_tiles(p, column, 2);
+  if (column < p.columns) vnni_tiles(p, column, 1);
 }
 
 AVX2 void sfmedir_byte_product(const float *in, const float *panels, const float *bias,
@@ -233,8 +281,9 @@ AVX2 void sfmedir_byte_product(const float *in, const float *panels, const float
   for (size_t r = 0; r < rows; r++)
     units[r] = round_row(in + r * inner, inner, false, bytes + r * inner);
   memset(bytes + rows * inner, 0, (rounded_up(rows, WIDE_ROWS) - rows) * inner);
-  if (with == sfmedir_units_vnni) {
-    wide_product((struct product){bytes, units, bias, out, rows, inner, columns, adds}, panels);
+  if (with != sfmedir_units_avx2) {
+    const struct product p = {bytes, units, panels, bias, out, rows, inner, columns, adds};
+    (with == sfmedir_units_vnni ? vnni_product : avx512_product)(p);
     return;
   }
   const size_t lines = 1 + panel_floats(inner) / LINE_FLOATS / (1 + rows / ROWS);

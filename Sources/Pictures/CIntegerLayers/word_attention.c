@@ -96,29 +96,34 @@ INLINE void round_values(struct head *h, const float *values) {
   }
 }
 
-// Does the work of tile(). `count` is even, and two sets of sums hide the multiplier's latency.
-VNNI static void wide_tile(const pair *rows, const pair *panel, size_t count, __m256i out[][2]) {
-  __m512i sums[ROWS][2];
-  UNROLLED for (size_t r = 0; r < ROWS; r++) sums[r][0] = sums[r][1] = _mm512_setzero_si512();
-  for (size_t i = 0; i < count; i += 2) {
-    UNROLLED for (size_t k = 0; k < 2; k++) {
-      const __m512i columns = _mm512_loadu_si512(panel + (i + k) * COLUMNS);
-      UNROLLED for (size_t r = 0; r < ROWS; r++) {
-        const __m512i row = _mm512_set1_epi32(four_bytes(rows + r * count + i + k));
-        sums[r][k] = _mm512_dpwssd_epi32(sums[r][k], columns, row);
-      }
-    }
+// Defines a function that does the work of tile(). `count` is even, and two sets of sums hide the
+// multiplier's latency.
+#define WIDE_TILE(TARGET, name, add_products)                                                   \
+  TARGET static void name(const pair *rows, const pair *panel, size_t count, __m256i out[][2]) { \
+    __m512i sums[ROWS][2] = {0};                                                                \
+    for (size_t i = 0; i < count; i += 2) {                                                     \
+      UNROLLED for (size_t k = 0; k < 2; k++) {                                                 \
+        const __m512i columns = _mm512_loadu_si512(panel + (i + k) * COLUMNS);                  \
+        UNROLLED for (size_t r = 0; r < ROWS; r++) {                                            \
+          const __m512i row = _mm512_set1_epi32(four_bytes(rows + r * count + i + k));          \
+          sums[r][k] = add_products(sums[r][k], columns, row);                                  \
+        }                                                                                       \
+      }                                                                                         \
+    }                                                                                           \
+    UNROLLED for (size_t r = 0; r < ROWS; r++)                                                  \
+      _mm512_storeu_si512(out[r], _mm512_add_epi32(sums[r][0], sums[r][1]));                    \
   }
-  UNROLLED for (size_t r = 0; r < ROWS; r++)
-    _mm512_storeu_si512(out[r], _mm512_add_epi32(sums[r][0], sums[r][1]));
-}
+
+#define MULTIPLY_THEN_ADD(sums, a, b) _mm512_add_epi32(sums, _mm512_madd_epi16(a, b))
+WIDE_TILE(AVX512, avx512_tile, MULTIPLY_THEN_ADD)
+WIDE_TILE(VNNI, vnni_tile, _mm512_dpwssd_epi32)
 
 // Multiplies rows [6][count] by a panel [count][16].
 INLINE void tile(const pair *rows, const pair *panel, size_t count, sfmedir_units with,
                  __m256i sums[ROWS][2]) {
-  if (with == sfmedir_units_vnni) {
+  if (with != sfmedir_units_avx2) {
     __m256i wide[ROWS][2];
-    wide_tile(rows, panel, count, wide);
+    (with == sfmedir_units_vnni ? vnni_tile : avx512_tile)(rows, panel, count, wide);
     UNROLLED for (size_t i = 0; i < 2 * ROWS; i++) sums[i / 2][i % 2] = wide[i / 2][i % 2];
     return;
   }

@@ -16,15 +16,15 @@ struct IntegerLayerTests {
     return (0..<count).map { _ in deviation * Float(random.normal()) }
   }
 
-  /// Runs a kernel with AVX2 and with the best instructions, and expects the same result.
+  /// Runs a kernel with all instructions that this processor has, and expects the same result.
   private func withAllUnits(count: Int, _ kernel: (inout [Float], sfmedir_units) -> Void) -> [Float]
   {
-    let results = [sfmedir_units_avx2, sfmedir_best_units()].map { units in
+    let results = (0...sfmedir_best_units().rawValue).map { units in
       var out = [Float](repeating: .nan, count: count)
-      kernel(&out, units)
+      kernel(&out, sfmedir_units(units))
       return out
     }
-    #expect(results[0] == results[1])
+    #expect(results.allSatisfy { $0 == results[0] })
     return results[0]
   }
 
