@@ -34,7 +34,9 @@ extension DataSet {
       case (.bytes, .bytes) where hasSameValue(element.tag, as: copy): continue
       // The first fragment is the table of offsets.
       case (.fragments(let own), .fragments(let other))
-      where own.dropFirst().joined().elementsEqual(other.dropFirst().joined()): continue
+      where own.dropFirst().reduce(into: [], +=)[...]
+        .hasBytes(of: other.dropFirst().reduce(into: [], +=)[...]):
+        continue
       default: return .changed(element.tag)
       }
     }
@@ -44,7 +46,7 @@ extension DataSet {
   private func hasSameValue(_ tag: DicomTag, as copy: DataSet) -> Bool {
     let own = littleEndianBytes(tag) ?? []
     let other = copy.littleEndianBytes(tag) ?? []
-    if own == other || own.isPadding(other) || other.isPadding(own) { return true }
+    if own.hasBytes(of: other) || own.isPadding(other) || other.isPadding(own) { return true }
     let vr = [tag.vr, copy.type(of: tag) ?? .un].first { $0 != .un } ?? .un
     guard vr.isText || vr == .un && !tag.isPixelData else { return false }
     return characterSet.decode(own.unpadded, as: vr)
@@ -54,6 +56,6 @@ extension DataSet {
 
 extension ArraySlice<UInt8> {
   fileprivate func isPadding(_ odd: Self) -> Bool {
-    odd.count % 2 == 1 && (last == 0 || last == 0x20) && dropLast() == odd
+    odd.count % 2 == 1 && (last == 0 || last == 0x20) && dropLast().hasBytes(of: odd)
   }
 }

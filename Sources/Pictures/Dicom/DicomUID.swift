@@ -11,10 +11,12 @@ public enum DicomUID {
   /// Whether the text is a UID: groups of digits between dots, at most 64 characters in all. Real
   /// devices write leading zeros, so these pass.
   public static func isValid(_ uid: String) -> Bool {
-    uid.utf8.count <= 64
-      && uid.utf8.split(separator: 0x2E, omittingEmptySubsequences: false).allSatisfy {
-        !$0.isEmpty && $0.allSatisfy(\.isDigit)
-      }
+    var previous: UInt8 = 0x2E
+    for byte in uid.utf8 {
+      guard byte.isDigit || byte == 0x2E && previous.isDigit else { return false }
+      previous = byte
+    }
+    return previous.isDigit && uid.utf8.count <= 64
   }
 
   /// The size limit of a UID that is stored.

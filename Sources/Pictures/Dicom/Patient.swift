@@ -33,9 +33,8 @@ public struct Patient: Hashable, Sendable {
     var trimmed = text.drop(while: \.isWhitespace)
     while trimmed.last?.isWhitespace == true { trimmed.removeLast() }
     let letters = Vocabulary.words(in: text).joined()
-    let isFilling =
-      ["0", "X"].contains { filler in letters.allSatisfy { $0 == filler } }
-      || letters.count > 4 && letters.allSatisfy { $0 == "9" }
+    func isAll(_ filler: Character) -> Bool { letters.allSatisfy { $0 == filler } }
+    let isFilling = isAll("0") || isAll("X") || isAll("9") && letters.count > 4
     return isFilling || placeholders.contains(letters) ? "" : String(trimmed)
   }
 

@@ -94,7 +94,7 @@ public enum Remainder {
 
 extension ArraySlice<UInt8> {
   /// Compares bytes with memcmp(3), because `==` compares byte by byte.
-  fileprivate func hasBytes(of other: Self) -> Bool {
+  package func hasBytes(of other: Self) -> Bool {
     withUnsafeBytes { own in
       other.withUnsafeBytes { other in
         guard own.count == other.count else { return false }

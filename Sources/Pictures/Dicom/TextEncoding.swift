@@ -83,6 +83,7 @@ extension TextEncoding {
   ///
   /// - Parameter terms: the value of Specific Character Set. Its spelling may be wrong.
   init(terms: String) {
+    if terms.isEmpty { return }
     for term in terms.uppercased().split(separator: "\\") where upperHalf == nil {
       let number = String(term.split { !$0.isNumber }.last ?? "")
       if number == "192" { return }

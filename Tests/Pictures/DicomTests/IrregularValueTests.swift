@@ -34,6 +34,14 @@ import Testing
     }
   }
 
+  @Test func aValidUIDHasOnlyGroupsOfDigits() {
+    let longest = "1." + String(repeating: "2", count: 62)
+    for uid in ["1", "1.02.3", longest] { #expect(DicomUID.isValid(uid)) }
+    for uid in ["", ".", ".1", "1.", "1..2", "1.a", "1.2 ", longest + "2"] {
+      #expect(!DicomUID.isValid(uid))
+    }
+  }
+
   @Test func aWordMeansAUIDIfItBeginsLikeOne() {
     #expect(DicomUID.isMeant(by: "1.2.840.7fa3"))
     for word in ["1.2", "a.b.c", "1.2.3 cyst", "1.2.3/a"] { #expect(!DicomUID.isMeant(by: word)) }

@@ -8,12 +8,16 @@ struct QueryModel {
   let top: QueryLevel
   let operation: Command.Operation
 
+  private static let tops: [Substring: QueryLevel] = [
+    "1.2.840.10008.5.1.4.1.2.1": .patient, "1.2.840.10008.5.1.4.1.2.2": .study,
+  ]
+  private static let operations: [Substring: Command.Operation] = [
+    ".1": .find, ".2": .move, ".3": .get,
+  ]
+
   init?(_ classUID: String) {
-    let tops: [Substring: QueryLevel] = [
-      "1.2.840.10008.5.1.4.1.2.1": .patient, "1.2.840.10008.5.1.4.1.2.2": .study,
-    ]
-    let operations: [Substring: Command.Operation] = [".1": .find, ".2": .move, ".3": .get]
-    guard let top = tops[classUID.dropLast(2)], let operation = operations[classUID.suffix(2)]
+    guard let top = Self.tops[classUID.dropLast(2)],
+      let operation = Self.operations[classUID.suffix(2)]
     else { return nil }
     self.top = top
     self.operation = operation

@@ -41,7 +41,7 @@ struct SpoolEntry: Sendable, Hashable {
   }
 
   /// The name of the entry's files, without their endings.
-  var name: String { "\(number)_\(Array(title.utf8).hex)_\(instance)_\(kind)" }
+  var name: String { "\(number)_\(Array(title.utf8).hex)_\(instance)_\(kind.rawValue)" }
 }
 
 extension SpoolEntry {

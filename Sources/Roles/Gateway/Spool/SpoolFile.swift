@@ -92,8 +92,8 @@ struct SpoolFile: Sendable {
 
   private func matches(from start: Int, _ other: SpoolFile, from otherStart: Int) throws -> Bool {
     try stride(from: 0, through: Int(sizeBytes), by: Self.pieceBytes).allSatisfy {
-      try read(at: UInt64(start + $0), count: Self.pieceBytes)
-        == other.read(at: UInt64(otherStart + $0), count: Self.pieceBytes)
+      try read(at: UInt64(start + $0), count: Self.pieceBytes)[...]
+        .hasBytes(of: other.read(at: UInt64(otherStart + $0), count: Self.pieceBytes)[...])
     }
   }
 }

@@ -129,6 +129,7 @@ private enum Placeholders {
     "neugeborenes", "saugling", "saeugling", "zwilling", "knabe", "madchen", "maedchen",
   ]
   private static let fillers = ["patient", "pat", "female", "male", "room", "id"]
+  private static let beginnings = emergencies + fillers
 
   /// Whether the id is a word for emergencies or newborns, with at most a letter or two digits
   /// after it. Such a short number is given out again.
@@ -138,7 +139,7 @@ private enum Placeholders {
     var rest = words.joined()[...]
     for _ in 0..<2 where rest.last?.isNumber == true { rest.removeLast() }
     var isEmergency = false
-    while let word = (emergencies + fillers).first(where: { rest.hasPrefix($0) }) {
+    while let word = beginnings.first(where: { rest.utf8.starts(with: $0.utf8) }) {
       isEmergency = isEmergency || emergencies.contains(word)
       rest = rest.dropFirst(word.count)
     }
