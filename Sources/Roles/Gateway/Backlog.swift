@@ -69,6 +69,10 @@ struct Backlog {
     arriving[series] = (now, before.files + 1, before.bytes + Int(entry.sizeBytes))
   }
 
+  func isHeldBack(_ series: String) -> Bool {
+    arriving[series].map { $0.files < Self.streamFiles && $0.bytes < streamBytes } == true
+  }
+
   /// Stops holding back the series without an object since `time`. Returns whether other series are
   /// still held back.
   mutating func endSeries(quietSince time: Instant) -> Bool {
@@ -94,10 +98,7 @@ struct Backlog {
     guard held.count + running.count(where: { $0.series == nil }) < Self.concurrency else {
       return []
     }
-    for (series, size) in arriving
-    where size.files < Self.streamFiles && size.bytes < streamBytes {
-      held.insert(series)
-    }
+    held.formUnion(arriving.keys.filter(isHeldBack))
     var blocked = Set(running.map(\.instance))
     var batch: [SpoolEntry] = []
     var room = streamBytes

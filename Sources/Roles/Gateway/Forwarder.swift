@@ -71,6 +71,7 @@ final class Forwarder: Sendable {
 
   /// Queues spooled objects, each with the UID of its series if that is known.
   func add(_ entries: [(entry: SpoolEntry, series: String?)]) {
+    var mayStart = false
     let needsWatch = backlog.withLock { backlog in
       var hasSeries = false
       for (var entry, series) in entries {
@@ -78,11 +79,13 @@ final class Forwarder: Sendable {
         backlog.add(entry)
         backlog.expectMore(like: entry, at: .now)
         hasSeries = hasSeries || entry.series != nil
+        mayStart = mayStart || entry.series.map(backlog.isHeldBack) != true
       }
       return hasSeries && !isWatching.withLock { exchange(&$0, with: true) }
     }
     if needsWatch { context.spawn { try? await self.watchSeries() } }
-    startMore()
+    // Each search reads all waiting objects.
+    if mayStart { startMore() }
   }
 
   /// Releases objects whose keys an owner has opened.
