@@ -121,6 +121,31 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func aMigrationIsNotFetchedButTheStudiesOfThisWeekAre() async throws {
+    let fixture = try await UserFixture.following { $0.pastArrivals = 2 }
+    for patient in 1...4 {
+      try await fixture.store(scan(1, patient: patient, [.studyDate: "20100301"]))
+    }
+    try await fixture.fetchArrivals()
+    #expect(fixture.user.cache.folder.objects.count == 2)
+    let yesterday = CalendarDay(number: Int(Runtime.clock.wallMilliseconds() / 86_400_000) - 1)
+    let recent = try await fixture.store(scan(1, patient: 5, [.studyDate: yesterday.text]))
+    try await fixture.fetchArrivals()
+    #expect(fixture.user.cache.hasContent(of: recent))
+    await fixture.stop()
+  }
+
+  @Test func framesThatAreAskedForAtOnceShareTheFetchOfTheirFile() async throws {
+    let fixture = try await UserFixture.following()
+    let (id, frames) = try await fixture.storeLoop()
+    let asked = (1...6).loading { try await fixture.pixels(id, frame: UInt32($0)) }
+    for try await (number, pixels) in asked {
+      #expect(sha256(pixels) == sha256(frames[number - 1]))
+    }
+    #expect(((5 << 20)..<(10 << 20)).contains(fixture.rangeBytes))
+    await fixture.stop()
+  }
+
   @Test func aFrameOfACachedFileNeedsNeitherTheMastersNorTheWholeFile() async throws {
     let fixture = try await UserFixture.following()
     let (id, frames) = try await fixture.storeLoop()

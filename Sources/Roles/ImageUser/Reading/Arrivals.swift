@@ -1,5 +1,6 @@
 import Base
 import Catalogue
+import Dicom
 import ImagePipeline
 import Messages
 import RPC
@@ -13,6 +14,8 @@ final class Arrivals: Sendable {
   private let budget: Locked<TokenBucket>
   /// The units that a second or third prior must leave in the budget.
   private let reserve: Int
+  /// The objects of past studies that may still be fetched. More of them are a migration.
+  private let past: Locked<TokenBucket>
   private let isEnabled: Bool
   private let news = Wakeup()
 
@@ -25,8 +28,13 @@ final class Arrivals: Sendable {
   /// The bytes for one token of the budget. A smaller file counts as this much too.
   private static let unitBytes = 128 << 10
   private static let maximumWaiting = 10_000
+  /// The age from which a study is past.
+  private static let recentDays = 7
 
   init(_ limits: ImageUserLimits) {
+    let objects = limits.pastArrivals
+    past = Locked(
+      TokenBucket(capacity: objects, perSecond: Double(objects) / Self.refillSeconds, at: .now))
     // The cache evicts unviewed objects first when they exceed a quarter of it.
     let units = min(limits.arrivalBytes, limits.cacheBytes / 4) / Self.unitBytes
     budget = Locked(
@@ -71,7 +79,8 @@ final class Arrivals: Sendable {
       for case let object? in (try? await index.objects(page)) ?? [] where !Task.isCancelled {
         let storedAt = Timestamp(milliseconds: object.common.storedAtMilliseconds)
         guard object.hasAllFiles, storedAt + Self.newness > Runtime.clock.wallTime(),
-          object.common.site == user.site, let id = SeriesID(object.common.seriesID)
+          object.common.site == user.site, let id = SeriesID(object.common.seriesID),
+          !isOfMigration(object, at: user)
         else { continue }
         let isFetched = (try? await fetch(object, at: user)) == true
         guard object.common.metadata?.width ?? 0 > 0 else { continue }
@@ -83,6 +92,18 @@ final class Arrivals: Sendable {
     // The finder keeps the series of one patient.
     let byPatient = arrived.sorted { ($0.value, $0.key) < ($1.value, $1.key) }.map(\.key)
     await prepareThumbnails(of: fetchPriors(of: byPatient, in: index, at: user), at: user)
+  }
+
+  /// Counts an object of a past study, and returns whether too many of these have arrived. Nobody
+  /// waits for them, and fetching them would slow the migration.
+  private func isOfMigration(_ object: CatalogueObject, at user: ImageUser) -> Bool {
+    guard let dicom = object.common.metadata?.dicom, !user.cache.folder.has(object.id) else {
+      return false
+    }
+    let today = Int(Runtime.clock.wallMilliseconds() / 86_400_000)
+    let isRecent = CalendarDay(dicom.studyDate).map { today - $0.number <= Self.recentDays }
+    let now = Instant.now
+    return isRecent != true && !past.withLock { $0.take(at: now) }
   }
 
   /// Fetches the priors of new series, the best one of each first. Returns the series of which it

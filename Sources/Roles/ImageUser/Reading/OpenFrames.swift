@@ -33,10 +33,15 @@ final class OpenFrames: Sendable {
 
   /// The open files, the least recently used first.
   private let entries = Locked<[Entry]>([])
+  /// The files that a call is opening as a whole.
+  private let opening = Locked<Set<FileID>>([])
+  private let endedOpenings = Broadcast()
 
   private static let maximumFiles = 16
   private static let maximumBytes = 256 << 20
   private static let life = Duration.seconds(120)
+  /// The time for which a call waits for another one that opens the same file.
+  private static let maximumWait = Duration.seconds(60)
   /// The size from which the frames of a file are located once. A smaller file is parsed for each
   /// frame.
   private static let locatedFromBytes = 1 << 20
@@ -60,13 +65,43 @@ final class OpenFrames: Sendable {
   }
 
   private func open(_ id: FileID, onlyFrames: Bool, _ access: CaseAccess) async throws -> Opened {
-    let recent = entries.withLock { $0.first { $0.id == id } }
+    if let known = try await openKnown(id, onlyFrames: onlyFrames, access) { return known }
+    // A viewer asks for several frames at once, and each call would fetch the whole file.
+    guard opening.withLock({ $0.insert(id).inserted }) else {
+      await waitForOpening(of: id)
+      if let known = try await openKnown(id, onlyFrames: onlyFrames, access) { return known }
+      return try await openWhole(id, access)
+    }
+    defer {
+      opening.withLock { _ = $0.remove(id) }
+      endedOpenings.signal()
+    }
+    return try await openWhole(id, access)
+  }
+
+  private func waitForOpening(of id: FileID) async {
+    let deadline = Instant.now + Self.maximumWait
+    while case let seen = endedOpenings.count, opening.withLock({ $0.contains(id) }),
+      case let now = Instant.now, now < deadline, !Task.isCancelled
+    {
+      await endedOpenings.wait(after: seen, atMost: deadline - now)
+    }
+  }
+
+  private func entry(of id: FileID) -> Entry? { entries.withLock { $0.first { $0.id == id } } }
+
+  private func openKnown(_ id: FileID, onlyFrames: Bool, _ access: CaseAccess) async throws
+    -> Opened?
+  {
+    let recent = entry(of: id)
     var known = try await reopen(recent, access)
     if known == nil, onlyFrames { known = try await openInCache(id, after: recent, access) }
-    if let known {
-      try await access.user.accessReporter.note([id], of: known.file.view, access)
-      return known
-    }
+    if let known { try await access.user.accessReporter.note([id], of: known.file.view, access) }
+    return known
+  }
+
+  private func openWhole(_ id: FileID, _ access: CaseAccess) async throws -> Opened {
+    let recent = entry(of: id)
     let file = try await access.fetch(id, withContent: true)
     return access.use == .filling ? (file, nil) : try await opened(file, after: recent)
   }
