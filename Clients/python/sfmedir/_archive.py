@@ -346,7 +346,7 @@ class Archive:
         def fetch(at: int) -> bytes:
             return self.preview(slices.file_id[at], int(slices.frame[at]), _duplicates.PREVIEW_SIDE)
 
-        previews = dict(progress(len(wanted), "compare", "pictures", in_parallel(fetch, wanted, 3)))
+        previews = dict(progress(len(wanted), "compare", "pictures", in_parallel(fetch, wanted, 8)))
         return _duplicates.confirmed(slices, pairs, previews.__getitem__, correlation)
 
     def preview(self, id: str, frame: int | None = None, size: int = 256) -> bytes:
