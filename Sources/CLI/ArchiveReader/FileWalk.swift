@@ -16,11 +16,30 @@ struct FileWalk {
     let view: CaseView
     fileprivate let opened: OpenedFile
     fileprivate let source: SealedSource
+    /// The decryption, if it has begun before the file's turn.
+    fileprivate var decryption: Task<PlainFile, any Error>?
+    fileprivate let wasRead = Locked(false)
+
+    private static let wholeBytes = 16 << 20
 
     /// Passes the decrypted file to `take` in pieces. The bytes are verified only once this call
     /// has returned.
     func read(_ take: ([UInt8]) async throws -> Void) async throws {
-      try await opened.content(from: source, wholeFileBytes: 16 << 20).forEachPiece(take)
+      wasRead.withLock { $0 = true }
+      if let decryption { return try await decryption.value.forEachPiece(take) }
+      try await opened.content(from: source, wholeFileBytes: Self.wholeBytes).forEachPiece(take)
+    }
+
+    /// Reads the encrypted bytes of a small file, and lets another core decrypt them. A failure is
+    /// left to ``read(_:)``.
+    fileprivate mutating func startDecryption() async {
+      guard !opened.isLarge(for: Self.wholeBytes),
+        opened.memoryBytes(for: Self.wholeBytes) <= 2 * Self.wholeBytes,
+        let sealed = try? await opened.sealedContent(from: source)
+      else { return }
+      decryption = Task { [opened, source] in
+        try await opened.content(sealed: sealed, from: source, wholeFileBytes: Self.wholeBytes)
+      }
     }
   }
 
@@ -40,6 +59,9 @@ struct FileWalk {
   private let slaves: [String]
   private let total: UInt64
   private var findings: Findings { archive.findings }
+
+  /// The most files that are being decrypted, or wait for their turn.
+  private static let filesAtOnce = 8
 
   init(_ archive: Archive, _ state: StateMachine, isCheck: Bool) throws {
     self.archive = archive
@@ -119,13 +141,26 @@ struct FileWalk {
       outcome.failure = Self.text(of: error)
       return
     }
-    for file in files.map(\.file) where !outcome.done.contains(file.number) {
+    var rest = files.map(\.file).filter { !outcome.done.contains($0.number) }[...]
+    var ahead: [(stated: ObjectFile, file: Result<File, any Error>)] = []
+    // An export that continues does not read the files that it has.
+    var readsAhead = false
+    while !rest.isEmpty || !ahead.isEmpty {
+      while ahead.count < (readsAhead ? Self.filesAtOnce : 1), let next = rest.popFirst() {
+        do {
+          var file = try await open(next, of: object, view, shadows)
+          if readsAhead { await file.startDecryption() }
+          ahead.append((next, .success(file)))
+        } catch { ahead.append((next, .failure(error))) }
+      }
+      let (stated, file) = ahead.removeFirst()
       findings.progress.show(
         "\(findings.files) of \(total) files, \(Units.bytes(archive.readBytes)) read")
       do {
-        try await body(open(file, of: object, view, shadows))
-        outcome.done.insert(file.number)
-        if file.isVisible { findings.files += 1 }
+        try await body(file.get())
+        readsAhead = try file.get().wasRead.withLock { $0 }
+        outcome.done.insert(stated.number)
+        if stated.isVisible { findings.files += 1 }
       } catch let error as DiskError {
         throw error
       } catch {

@@ -10,7 +10,21 @@ package struct InstanceSender: Sendable {
   private let cluster: ClusterConnection
   private let gateway: Channel
   private let pacs: String
+  private let turns = AdmissionGate(
+    name: "associations", places: associations, bytes: 1, queueLimit: .max)
   private var timeouts: CallTimeouts { cluster.timeouts }
+
+  /// The most associations with the PACS. Orthanc serves four, and its other peers need one.
+  private static let associations = 3
+  /// The most files on their way if all are small, and their largest size. Those that wait for an
+  /// association are fetched into memory meanwhile.
+  private static let smallFiles = 9
+  private static let smallBytes: UInt64 = 4 << 20
+
+  /// Whether files of these sizes may be on their way at once.
+  package static func allowsAtOnce(_ sizes: [UInt64]) -> Bool {
+    sizes.count <= (sizes.allSatisfy { $0 <= smallBytes } ? smallFiles : associations)
+  }
 
   package init(_ cluster: ClusterConnection, to pacs: String) throws {
     self.cluster = cluster
@@ -21,28 +35,48 @@ package struct InstanceSender: Sendable {
   /// Sends the stored file with this id to the PACS, and returns once the PACS has sent an
   /// identical copy back as proof. If the PACS accepts only uncompressed pixels, sends an
   /// uncompressed version of the file instead, and the reply has `sameBytes` false.
-  package func send(_ id: FileID) async throws -> SendInstanceReply {
-    do { return try await send(GetFileRequest(fileID: id.bytes)) } catch let error as RPCError
-      where error.reason == .pacsNeedsPlain
-    {
-      _ = try await send(GetFileRequest(fileID: id.bytes, uncompressed: true))
+  package func send(_ id: FileID, sizeBytes: UInt64) async throws -> SendInstanceReply {
+    do {
+      return try await send(GetFileRequest(fileID: id.bytes), isSmall: sizeBytes <= Self.smallBytes)
+    } catch let error as RPCError where error.reason == .pacsNeedsPlain {
+      _ = try await send(GetFileRequest(fileID: id.bytes, uncompressed: true), isSmall: false)
       return SendInstanceReply(sameBytes: false)
     }
   }
 
-  private func send(_ request: GetFileRequest) async throws -> SendInstanceReply {
+  /// No call is open while a file waits for its turn, because a daemon ends a stalled one.
+  private func send(_ request: GetFileRequest, isSmall: Bool) async throws -> SendInstanceReply {
+    guard isSmall else {
+      return try await turns.run(for: nil) { try await relay { try await fetch(request, to: $0) } }
+    }
+    var pieces: [(header: GetFileHeader, bytes: [UInt8])] = []
+    try await fetch(request) { pieces.append(($0, $1)) }
+    return try await turns.run(for: nil) {
+      try await relay { take in for piece in pieces { try await take(piece.header, piece.bytes) } }
+    }
+  }
+
+  private typealias Take = (GetFileHeader, [UInt8]) async throws -> Void
+
+  private func fetch(_ request: GetFileRequest, to take: Take) async throws {
+    _ = try await cluster.site(.imageUser).download(request, to: .nowhere) { header, piece in
+      guard header.metadata?.pseudonymised == false else {
+        throw RPCError(.failedPrecondition, "the user's daemon does not return the original")
+      }
+      try await take(header, piece)
+    }
+  }
+
+  /// Sends the pieces of a file to the gateway. `source` must throw unless its digest is right.
+  private func relay(_ source: (Take) async throws -> Void) async throws -> SendInstanceReply {
     var call: ClientCall<SendInstanceHeader, SendInstanceReply>?
-    _ = try await cluster.site(.imageUser).download(request, to: .nowhere) {
-      header, piece in
+    try await source { header, piece in
       if call == nil {
-        guard header.metadata?.pseudonymised == false else {
-          throw RPCError(.failedPrecondition, "the user's daemon does not return the original")
-        }
         call = try await gateway.open(
           PacsGatewayMethods.sendInstance,
           CallOptions(timeout: timeouts.transfer(sizeBytes: header.fileBytes)))
         try await call?.send(
-          SendInstanceHeader(pacs: pacs, fileBytes: header.fileBytes, fileID: request.fileID))
+          SendInstanceHeader(pacs: pacs, fileBytes: header.fileBytes, fileID: header.fileID))
       }
       try await call?.send(bulk: piece)
     }

@@ -29,8 +29,6 @@ struct StudySendCommand: ClusterCommand {
   var to: String
   @Flag(help: "Also send what an interrupted run has proven.") var restart = false
 
-  private static let concurrency = 3
-
   func validate() throws {
     guard all == targets.texts.isEmpty, !to.isEmpty else {
       throw ValidationError("give either ids, UIDs, --patient or --all, and a title after --to")
@@ -41,9 +39,9 @@ struct StudySendCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     try cluster.require(.reader)
     let sender = try InstanceSender(cluster, to: to)
-    let (sizes, malformed) = try await sizes(at: cluster.site(.imageOwner))
+    let (ids, sizes, malformed) = try await files(at: cluster.site(.imageOwner))
     var progress = try sender.progress(of: targets.texts.joined(separator: " "), restart: restart)
-    var waiting = sizes.keys.filter { !progress.proven.contains($0) }[...]
+    var waiting = ids.filter { !progress.proven.contains($0) }[...]
     var tally = Tally(earlier: sizes.count - waiting.count, failures: malformed)
     if tally.earlier > 0 {
       output.remark(
@@ -58,18 +56,20 @@ struct StudySendCommand: ClusterCommand {
     display.start()
     try await withThrowingTaskGroup(of: (FileID, Result<SendInstanceReply, any Error>).self) {
       group in
-      var running = 0
+      var running: [FileID] = []
       while true {
-        while running < Self.concurrency, !tally.givesUp, let id = waiting.popFirst() {
-          running += 1
-          group.addTask {
-            do { return (id, .success(try await sender.send(id))) } catch {
+        while !tally.givesUp, let id = waiting.first,
+          InstanceSender.allowsAtOnce((running + [id]).compactMap { sizes[$0] })
+        {
+          running.append(waiting.removeFirst())
+          group.addTask { [size = sizes[id, default: 0]] in
+            do { return (id, .success(try await sender.send(id, sizeBytes: size))) } catch {
               return (id, .failure(error))
             }
           }
         }
         guard let (id, result) = try await group.next(), !Task.isCancelled else { break }
-        running -= 1
+        running.removeAll { $0 == id }
         if case .success = result { try progress.add(id) }
         let line = tally.add(id, result)
         output.emit(line)
@@ -87,9 +87,12 @@ struct StudySendCommand: ClusterCommand {
     return tally.report(notTried: waiting.count, output)
   }
 
-  /// The sizes of the selected DICOM files, by their ids, and a failure for each file whose id is
-  /// malformed.
-  private func sizes(at owner: Site) async throws -> ([FileID: UInt64], [CommandFailure]) {
+  /// The ids of the selected DICOM files in the order of their listing, their sizes, and a failure
+  /// for each file whose id is malformed.
+  private func files(at owner: Site) async throws -> (
+    [FileID], [FileID: UInt64], [CommandFailure]
+  ) {
+    var ids: [FileID] = []
     var malformed: [CommandFailure] = []
     var sizes: [FileID: UInt64] = [:]
     let selected: [Targets.Named?] =
@@ -100,7 +103,9 @@ struct StudySendCommand: ClusterCommand {
         // A file with unreadable metadata may be an instance, so it must count as a failure.
         for file in page where file.metadata?.dicom != nil || !file.problem.isEmpty {
           do {
-            sizes[try FileID(received: file.fileID)] = min(file.metadata?.fileBytes ?? 0, 1 << 32)
+            let id = try FileID(received: file.fileID)
+            let size = min(file.metadata?.fileBytes ?? 0, 1 << 32)
+            if sizes.updateValue(size, forKey: id) == nil { ids.append(id) }
           } catch { malformed.append(CommandFailure(error, during: "listing the files")) }
           isFound = true
         }
@@ -111,7 +116,7 @@ struct StudySendCommand: ClusterCommand {
           advice: "'sfmedir ls --uids' shows the studies")
       }
     }
-    return (sizes, malformed)
+    return (ids, sizes, malformed)
   }
 
   private struct Tally {
