@@ -55,13 +55,7 @@ package struct ArchiveCheck {
     }
     for store in walk.archive.index.stores {
       if store.hasGaps { reportGaps(in: store) }
-      for (place, file) in store.files.enumerated()
-      where part?.covers(store.identity, offset: file.identifier) ?? true {
-        findings.progress.show(
-          "reading \(printable(store.origin.name)): segment \(place + 1) of \(store.files.count)")
-        try await once("\(store.identity.hex) \(store.origin.name)/\(file.name) \(file.sizeBytes)")
-        { try verify(file, in: store) }
-      }
+      try await verifySegments(of: store)
     }
     for site in try walk.state.sitesWithRows() {
       for kind in [RowKind.consent, .list, .setting, .typed] {
@@ -76,12 +70,35 @@ package struct ArchiveCheck {
     }
   }
 
+  private func verifySegments(of store: StoreCopy) async throws {
+    func name(of file: StoreCopy.File) -> String {
+      "\(store.identity.hex) \(store.origin.name)/\(file.name) \(file.sizeBytes)"
+    }
+    func show(_ done: Int, of count: Int) {
+      findings.progress.show(
+        "reading \(printable(store.origin.name)): \(done) of \(count) segments")
+    }
+    let files = try store.files.filter {
+      try part?.covers(store.identity, offset: $0.identifier) != false
+        && passedFiles(ofStep: name(of: $0)) == nil
+    }
+    show(0, of: files.count)
+    let results = store.results(for: files) { try store.damage(in: $0) }
+    for (place, (file, damage)) in results.enumerated() {
+      try await once(name(of: file)) { try report(damage, of: file, in: store) }
+      show(place + 1, of: files.count)
+    }
+  }
+
+  /// Returns the number of files that a step has opened, or nil unless it has passed before.
+  private func passedFiles(ofStep name: String) throws -> Int64? {
+    try passed.first("SELECT files FROM passed WHERE name = ?", [.text(name)]) { $0.integer(0) }
+  }
+
   /// Runs a step unless it has passed before.
   private func once(_ name: String, _ step: () async throws -> Void) async throws {
     try Task.checkCancellation()
-    if let files = try passed.first(
-      "SELECT files FROM passed WHERE name = ?", [.text(name)], { $0.integer(0) })
-    {
+    if let files = try passedFiles(ofStep: name) {
       findings.files += Int(files)
       return
     }
@@ -103,9 +120,10 @@ package struct ArchiveCheck {
     }
   }
 
-  private func verify(_ file: StoreCopy.File, in store: StoreCopy) throws {
+  private func report(
+    _ result: Result<[StoreCopy.Damage], any Error>, of file: StoreCopy.File, in store: StoreCopy
+  ) throws {
     let source = store.origin.name
-    let result = Result { try store.damage(in: file) }
     // A replaced segment needs no check, because a compaction verifies all that it copies.
     if (try? result.get())?.isEmpty == true || store.hasReplaced(file) { return }
     switch result {

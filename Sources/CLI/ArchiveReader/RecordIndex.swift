@@ -166,12 +166,13 @@ final class RecordIndex {
     let store = stores[number]
     var isComplete = true
     try database.begin()
-    for (place, file) in store.files.enumerated() {
+    let listings = store.results(for: store.files) { try store.records(of: $0) }
+    for (place, (file, listing)) in listings.enumerated() {
       try Task.checkCancellation()
       findings.progress.show(
         "listing \(printable(store.origin.name)): segment \(place + 1) of \(store.files.count)")
       var records: [StoreCopy.Record] = []
-      do { records = try store.records(of: file) } catch {
+      do { records = try listing.get() } catch {
         if store.hasReplaced(file) {
           isComplete = false
         } else if !store.isUnreadable(file) {

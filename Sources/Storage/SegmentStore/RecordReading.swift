@@ -39,17 +39,41 @@ extension SegmentStore {
     return payloads ?? []
   }
 
+  /// Reads with one request for each whole payload, and for each run of adjacent ranges. A series
+  /// has two ranges for each slice.
   private func readInParallel(_ found: [RecordReader]) async -> [[UInt8]] {
-    let tasks = found.map { reader in
+    var requests: [RecordReader] = []
+    var places = [Int](repeating: 0, count: found.count)
+    let starts = found.map { $0.range?.lowerBound ?? 0 }
+    for at in found.indices.sorted(by: { starts[$0] < starts[$1] }) {
+      let reader = found[at]
+      if let range = reader.range,
+        let place = requests.lastIndex(where: { $0.location == reader.location }),
+        let run = requests[place].range, run.upperBound == range.lowerBound
+      {
+        requests[place].range = run.lowerBound..<range.upperBound
+        places[at] = place
+      } else {
+        places[at] = requests.count
+        requests.append(reader)
+      }
+    }
+    let tasks = requests.map { reader in
       Task {
         try await jobs(for: reader.segment).run { () throws(SegmentStoreError) in
           try reader.read()
         }
       }
     }
-    var payloads: [[UInt8]?] = []
-    for task in tasks { payloads.append(try? await task.value) }
-    return payloads.prefix { $0 != nil }.compactMap { $0 }
+    var answers: [[UInt8]?] = []
+    for task in tasks { answers.append(try? await task.value) }
+    var payloads: [[UInt8]] = []
+    for (reader, place) in zip(found, places) {
+      guard let answer = answers[place] else { break }
+      let start = (reader.range?.lowerBound ?? 0) - (requests[place].range?.lowerBound ?? 0)
+      payloads.append(reader.range.map { Array(answer[start...].prefix($0.count)) } ?? answer)
+    }
+    return payloads
   }
 
   /// Reads a range of a key's payload without checking its checksum, so the caller must verify the

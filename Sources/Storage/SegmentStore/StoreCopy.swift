@@ -192,6 +192,21 @@ public final class StoreCopy: Sendable {
     try access.file(file.name).read(at: range.lowerBound, count: range.count)
   }
 
+  /// Runs `work` for each of these files while the result is iterated, which blocks. In a bucket it
+  /// runs for several files at once, because each request waits for a round trip.
+  public func results<Value: Sendable>(
+    for files: [File], _ work: @escaping @Sendable (File) throws -> Value
+  ) -> AnySequence<(file: File, result: Result<Value, any Error>)> {
+    guard case .bucket = origin else {
+      return AnySequence(files.lazy.map { file in (file, Result { try work(file) }) })
+    }
+    let parts = stride(from: 0, to: files.count, by: parallelRequests).lazy.map { start in
+      let part = Array(files[start...].prefix(parallelRequests))
+      return zip(part, inParallel(part, work)).map { (file: $0, result: $1) }
+    }
+    return AnySequence(parts.joined())
+  }
+
   /// Lists the writes and deletions in a segment file, also those with a damaged payload. If it
   /// can, it reads only their headers, or only the hint file, which has this list.
   public func records(of file: File) throws -> [Record] {

@@ -87,6 +87,25 @@ import Testing
     #expect(await failure { try open(disk) }?.description.contains("[bucket]") == true)
   }
 
+  @Test func adjacentRangesOfAPayloadShareARequest() async throws {
+    let store = try store().store
+    let values = [0, 1].map { _ in SystemEntropy().bytes(700) }
+    for (number, value) in values.enumerated() {
+      _ = try await store.append(key: bytes("own-\(number)"), payload: value)
+    }
+    try await store.fill(all, payloadBytes: 700)
+    try await store.synchronizeBucket()
+    #expect(try await store.read(key: bytes("own-0")) == values[0])
+    let wanted: [(number: Int, range: Range<Int>?)] = [
+      (0, 10..<20), (0, 300..<400), (1, 20..<30), (0, 0..<10), (0, 400..<700), (1, nil),
+    ]
+    let before = bucket.requests
+    let found = await store.readFirst(of: wanted.map { (bytes("own-\($0.number)"), $0.range) })
+    #expect(found == wanted.map { Array(values[$0.number][$0.range ?? 0..<700]) })
+    #expect(bucket.requests == before + 4)
+    await store.close()
+  }
+
   @Test func aRebuildHasDeletionsAndTheNoteAndFencesTheOldDisk() async throws {
     let old = try await uploaded()
     try await old.delete(key: bytes("key-1"))
