@@ -240,6 +240,15 @@ class Archive:
                 label.value = self.long_report(site, label.text_key, label.text_bytes)
         return Row(row.facts, content, b"")
 
+    def present_id(self, site: str, patient: bytes) -> str:
+        """rows.md, The row of a patient. After a merge or a move, files state another id."""
+        row_id = decoding.sha256(b"SFMedIR/typed/1 row 1 " + patient)[:16]
+        if (site, TYPED_ROW, row_id) not in self.rows:
+            return ""
+        value = self.open_row(site, TYPED_ROW, row_id).content.value
+        aliases = parse("PatientRecord", value).aliases
+        return str(aliases[0].id).strip(" ") if aliases and not aliases[0].is_unconfirmed else ""
+
     def long_report(self, site: str, key: bytes, size: int) -> str:
         """labels.md, Long reports."""
         text = b""
@@ -318,7 +327,8 @@ def restore_file(archive, record, file, parts, out):
     consents = [archive.open_row(site, CONSENT_ROW, token) for token in study.facts.consents]
     original, data = open_file(row.own_key, file, parts)
     line = {"site": site, "id": file.file_id.hex(), "case": series_id.hex(),
-            "patient": study.content.patient or original.dicom.patient_id.strip(" "),
+            "patient": (archive.present_id(site, study.facts.parent) or study.content.patient
+                        or original.dicom.patient_id.strip(" ")),
             "file_name": original.file_name, "sha256": original.file_digest.hex(),
             "labels": labels, "stored_labels": stored_labels,
             "withheld": any(consent.facts.withheld for consent in consents)}
