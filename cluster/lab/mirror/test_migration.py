@@ -104,7 +104,8 @@ def rounds(lab, archive_for):
         before = archive.processor_seconds()
         site.start(archive, seconds=3)
         began = time.monotonic()
-        [mirror] = site.wait_for_round(1)
+        # Each question starts a command, which takes processor time from the copy.
+        [mirror] = site.wait_for_round(1, pause=1 + len(archive.files) / 2500)
         seconds = time.monotonic() - began
         first = archive.processor_seconds()
         used = site.processor_seconds()
