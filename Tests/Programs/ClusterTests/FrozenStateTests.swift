@@ -10,13 +10,17 @@ import Testing
 /// The daemons' addresses are part of the state, so only one such cluster can run at a time.
 @Suite(.calls, .serialized) struct FrozenStateTests {
   /// If this test fails, restore the folder from git. Never change the digest.
-  @Test func noByteOfTheFrozenStateHasChanged() throws {
-    let digest = try Runtime.disk.digest(of: FrozenState.folder + "/state.tar.gz").digest
-    #expect(digest.hex == "c259ceba4bbe15767ddfe656a7e3afbd997bd3825b3bfe029dc0c3848834d29b")
+  @Test(arguments: [
+    (1, "c259ceba4bbe15767ddfe656a7e3afbd997bd3825b3bfe029dc0c3848834d29b"),
+    (2, "426978839d60d05b9a9fad12125397e55b1be73470007c6dc7d9562dc4a5fdc8"),
+  ])
+  func noByteOfTheFrozenStateHasChanged(format: Int, digest: String) throws {
+    let path = try FrozenState(format: format).folder + "/state.tar.gz"
+    #expect(try Runtime.disk.digest(of: path).digest.hex == digest)
   }
 
   @Test func aClusterOfFormat1OpensWholeAndIsUpgradedThroughKills() async throws {
-    let frozen = try FrozenState()
+    let frozen = try FrozenState(format: 1)
     try await TestCluster.run(slaves: 4, preparing: frozen.unpack) { cluster in
       var others = try frozen.startMembers(["kce-2", "north-mo-9"], in: cluster)
       defer { for process in others { process.killIfRunning() } }
@@ -31,15 +35,7 @@ import Testing
       try await eventually("the request for the upgrade") {
         try await cluster.follow(["sfmedir status"]).text.contains("finished: run 'sfmedir admin")
       }
-      try await eventually("the object that waited at the gateway") {
-        try await cluster.lines(of: ["ls"]).contains { $0["patient"]?.text == "GOLD-7" }
-      }
-      let north = cluster.directory.path("dev/members/north-nora.toml")
-      #expect(try await cluster.run(["ls", "--config", north]).summary["files"]?.number == 1)
-      try await cluster.require([
-        "curl -sSf --noproxy '*' -H 'Authorization: Bearer \(frozen.token)'"
-          + " http://127.0.0.1:17398/api/cases"
-      ])
+      try await frozen.expectSpoolNorthAndToken(in: cluster)
 
       try await cluster.killAllAndRestart()
       #expect(try await cluster.level() == 1)
@@ -64,24 +60,43 @@ import Testing
       try await frozen.expectExport(from: cluster)
     }
   }
+
+  @Test func aClusterOfFormat2OpensWhole() async throws {
+    let frozen = try FrozenState(format: 2)
+    try await TestCluster.run(slaves: 4, preparing: frozen.unpack) { cluster in
+      var others = try frozen.startMembers(["kce-2", "north-mo-9", "north-mu-9"], in: cluster)
+      defer { for process in others { process.killIfRunning() } }
+      try await frozen.expectAnswers(in: cluster, except: [])
+      try await frozen.expectExport(from: cluster)
+      others += try frozen.startMembers(["gateway-1"], in: cluster)
+      try await frozen.expectSpoolNorthAndToken(in: cluster)
+      #expect(try await cluster.level() == 2)
+      try await eventually("equal states") { try await cluster.differingTables() == [] }
+    }
+  }
 }
 
-/// The folders that the programs of format 1 left, and what these programs answered last.
+/// The folders that the programs of one format left, and what these programs answered last.
 private struct FrozenState {
   static let repository = (0..<4).reduce(#filePath) { path, _ in path.parentFolder }
-  static let folder = repository + "/Tests/Golden/state-1"
 
-  let token: String
+  let folder: String
+  private let token: String
   private let seconds: Double
 
-  init() throws {
-    let facts = JSONScalar.object(try Self.text("facts.json"))
+  init(format: Int) throws {
+    folder = Self.repository + "/Tests/Golden/state-\(format)"
+    let facts = JSONScalar.object(
+      try String(contentsOfFile: folder + "/expected/facts.json", encoding: .utf8))
     token = try #require(facts?["token"]?.text)
     seconds = try #require(facts?["seconds"]?.number)
   }
 
-  private static func text(_ name: String) throws -> String {
-    try String(contentsOfFile: "\(folder)/expected/\(name)", encoding: .utf8)
+  /// The names of the recorded files with this ending.
+  private func names(in part: String, ending: String) throws -> [String] {
+    let names = try Runtime.disk.names(in: "\(folder)/\(part)").filter { $0.hasSuffix(ending) }
+    try #require(names.count >= 4)
+    return names.sorted().map { String($0.dropLast(ending.count)) }
   }
 
   /// Unpacks the folders, and sets the programs' clocks to the time at which the certificates in
@@ -89,7 +104,7 @@ private struct FrozenState {
   func unpack(into cluster: TestCluster) async throws {
     let dev = cluster.directory.path("dev")
     try await cluster.require([
-      "tar --no-same-owner -xzf '\(Self.folder)/state.tar.gz'", "rm dev/config/mu.add.toml",
+      "tar --no-same-owner -xzf '\(folder)/state.tar.gz'", "rm dev/config/mu.add.toml",
       "sed -i 's|@FOLDER@|\(dev)|; s|@MODEL@|\(TestCluster.modelPath)|' dev/*/*.toml dev/*.json",
       "cc -shared -fPIC -o clock.so '\(Self.repository)/cluster/lab/alerts/past_clock.c'",
     ])
@@ -115,9 +130,9 @@ private struct FrozenState {
   ///
   /// - Parameter changed: the names of answers, and keys of files, that may differ.
   func expectAnswers(in cluster: TestCluster, except changed: [String]) async throws {
-    let names = ["files", "lists", "history", "members", "grants", "quotas", "campaign", "audit"]
-    for name in names where !changed.contains(name) {
-      let recorded = try Self.text("\(name).jsonl").split(separator: "\n")
+    for name in try names(in: "expected", ending: ".jsonl") where !changed.contains(name) {
+      let recorded = try String(contentsOfFile: "\(folder)/expected/\(name).jsonl", encoding: .utf8)
+        .split(separator: "\n")
       let found = try await cluster.follow(["\(recorded[0]) --json 2>/dev/null"]).text
       let lines = try Self.objects(found.split(separator: "\n"))
       let missing = try Self.objects(recorded.dropFirst()).filter { old in
@@ -131,8 +146,22 @@ private struct FrozenState {
           .filter { name != "files" || !changed.contains($0.key) }
         return !lines.contains { new in same.allSatisfy { new[$0.key] == $0.value } }
       }
-      #expect(recorded.count > 2 && missing.isEmpty, "\(name) lacks \(missing.prefix(2))")
+      // The first line is the command, and only these answers have no summary.
+      let least = ["patients", "holds"].contains(name) ? 2 : 3
+      #expect(recorded.count >= least && missing.isEmpty, "\(name) lacks \(missing.prefix(2))")
     }
+  }
+
+  /// Expects the object that waited at the gateway, the other site's file, and a valid token.
+  func expectSpoolNorthAndToken(in cluster: TestCluster) async throws {
+    try await eventually("the object that waited at the gateway") {
+      try await cluster.lines(of: ["ls"]).contains { $0["patient"]?.text == "GOLD-7" }
+    }
+    let north = cluster.directory.path("dev/members/north-nora.toml")
+    #expect(try await cluster.run(["ls", "--config", north]).summary["files"]?.number == 1)
+    try await cluster.require([
+      "curl -sSf --noproxy '*' -H 'Authorization: Bearer \(token)' http://127.0.0.1:17398/api/cases"
+    ])
   }
 
   /// Reads lines of JSON, with each value as text.
@@ -152,10 +181,10 @@ private struct FrozenState {
   func expectExport(from cluster: TestCluster) async throws {
     try await cluster.require([
       "rm -rf main", "sfmedir export main --all",
-      "sha256sum --quiet --check '\(Self.folder)/expected/SHA256SUMS'",
+      "sha256sum --quiet --check '\(folder)/expected/SHA256SUMS'",
     ])
-    for table in ["manifest.csv", "labels.csv", "objections.csv", "lists.csv"] {
-      let expected = try CSVReader(contents(of: "\(Self.folder)/expected/main/\(table)"))
+    for table in try names(in: "expected/main", ending: ".csv").map({ $0 + ".csv" }) {
+      let expected = try CSVReader(contents(of: "\(folder)/expected/main/\(table)"))
         .map(\.fields)
       let found = try CSVReader(contents(of: cluster.directory.path("main/\(table)")))
         .map { Array($0.fields.prefix(expected[0].count)) }

@@ -5,63 +5,78 @@ import TestScheduling
 import TestSupport
 import Testing
 
-/// Every version must read archive format 1 (docs/reference/compatibility.md).
+/// Every version must read the archives of all formats (docs/reference/compatibility.md).
 @Suite(.calls) struct GoldenArchiveTests {
-  private static let golden =
-    URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-    .deletingLastPathComponent().path + "/Golden/format-1"
+  struct Golden: CustomTestStringConvertible {
+    let format: Int
+    let fileCount: Double
+    let digest: String
+
+    var testDescription: String { "format \(format)" }
+    var path: String {
+      (0..<3).reduce(#filePath) { path, _ in path.parentFolder } + "/Golden/format-\(format)"
+    }
+  }
+
+  private static let archives = [
+    Golden(
+      format: 1, fileCount: 18,
+      digest: "1278ba1c16658774e1863eef0faf84bec5b6683382af97a4561f8091cd9abea4"),
+    Golden(
+      format: 2, fileCount: 20,
+      digest: "b408562ffa7c57b8880d2ba065e812b609a73da26cd905cc626a7ffbb3d9a95c"),
+  ]
   private static let slaves = ["scs-1", "scs-2", "scs-3", "scs-4"]
-  private static let fileCount = 18.0
 
   private let folder: TemporaryDirectory
 
   init() throws { folder = try TemporaryDirectory("golden") }
 
   /// If this test fails, restore the archive from git. Never change the digest.
-  @Test func noByteOfTheGoldenArchiveHasChanged() throws {
-    let lines = try digests(below: Self.golden).map { "\($0.digest)  \($0.path)\n" }
-    #expect(
-      sha256(Array(lines.joined().utf8)).hex
-        == "1278ba1c16658774e1863eef0faf84bec5b6683382af97a4561f8091cd9abea4")
+  @Test(arguments: archives) func noByteHasChanged(of golden: Golden) throws {
+    let lines = try digests(below: golden.path).map { "\($0.digest)  \($0.path)\n" }
+    #expect(sha256(Array(lines.joined().utf8)).hex == golden.digest)
   }
 
-  @Test(arguments: ["no slave"] + slaves)
-  func aRestoreWritesTheOriginalsAndTheTables(without lost: String) async throws {
-    let outcome = try await run("restore", ["--files", folder.path("out")], without: lost)
+  @Test(arguments: archives, ["no slave"] + slaves)
+  func aRestoreWritesTheOriginalsAndTheTables(of golden: Golden, without lost: String) async throws
+  {
+    let outcome = try await run("restore", golden, ["--files", folder.path("out")], without: lost)
     #expect(outcome.status == 0, outcome.comment)
     let written = try digests(below: folder.path("out")).filter { !$0.path.hasSuffix(".csv") }
     let originals = try String(
-      contentsOfFile: Self.golden + "/expected/SHA256SUMS", encoding: .utf8)
+      contentsOfFile: golden.path + "/expected/SHA256SUMS", encoding: .utf8)
     #expect(
       written.map { "\($0.digest)  \($0.path)" }.sorted()
         == originals.split(separator: "\n").map(String.init))
 
-    for site in ["main", "north"] {
-      for table in ["manifest.csv", "labels.csv", "objections.csv", "lists.csv"] {
-        let expected = try rows(of: "\(Self.golden)/expected/\(site)/\(table)")
-        // A later version may append columns.
-        let found = try rows(of: folder.path("out/\(site)/\(table)"))
-          .map { Array($0.prefix(expected[0].count)) }
-        #expect(found.first == expected.first, "the columns of \(table)")
-        #expect(found.count == expected.count && Set(found) == Set(expected), "\(site)/\(table)")
-        if table == "lists.csv" { #expect(found == expected, "the order of a list counts") }
-      }
+    let tables = try digests(below: golden.path + "/expected").filter { $0.path.hasSuffix(".csv") }
+    #expect(tables.count >= 8)
+    for (table, _) in tables {
+      let expected = try rows(of: "\(golden.path)/expected/\(table)")
+      // A later version may append columns.
+      let found = try rows(of: folder.path("out/\(table)"))
+        .map { Array($0.prefix(expected[0].count)) }
+      #expect(found.first == expected.first, "the columns of \(table)")
+      #expect(found.count == expected.count && Set(found) == Set(expected), "\(table)")
+      if table.hasSuffix("/lists.csv") { #expect(found == expected, "the order of a list counts") }
     }
   }
 
-  @Test(arguments: ["no slave", "scs-2"])
-  func aCheckOpensAllFilesAndFindsNoDamage(without lost: String) async throws {
-    let outcome = try await run("check", [], without: lost)
+  @Test(arguments: archives, ["no slave", "scs-2"])
+  func aCheckOpensAllFilesAndFindsNoDamage(in golden: Golden, without lost: String) async throws {
+    let outcome = try await run("check", golden, [], without: lost)
     #expect(outcome.status == 0 && outcome.problems.isEmpty, outcome.comment)
-    #expect(outcome.summary["files"]?.number == Self.fileCount)
+    #expect(outcome.summary["files"]?.number == golden.fileCount)
   }
 
-  @Test func aRestoreWritesAKeyStoreAndTheStateOfAMaster() async throws {
+  @Test(arguments: archives)
+  func aRestoreWritesAKeyStoreAndTheStateOfAMaster(from golden: Golden) async throws {
     let keyControl = try configuration(of: "kce-1", "seal_key_file = \"\(folder.path("seal"))\"")
     let master = try configuration(of: "mcs-1", "key_control = \"127.0.0.1:1\"")
-    let outcome = try await run("restore", ["--kce", keyControl, "--master", master])
+    let outcome = try await run("restore", golden, ["--kce", keyControl, "--master", master])
     #expect(outcome.status == 0 && outcome.problems.isEmpty, outcome.comment)
-    #expect(outcome.summary["files"]?.number == Self.fileCount)
+    #expect(outcome.summary["files"]?.number == golden.fileCount)
     #expect(Runtime.disk.exists(folder.path("mcs-1/state.sqlite")))
     let checked = try await runProgram(
       TestCluster.program("sfmedir-kce"), ["--config", keyControl, "--check"])
@@ -69,15 +84,16 @@ import Testing
   }
 
   @Test func malformedInputGetsTheDocumentedExitCode() async throws {
+    let golden = Self.archives[0]
     let malformed = try folder.write("malformed.toml", text: "cluster = ")
     for options in [["--kce", malformed], ["--master", malformed]] {
-      let outcome = try await run("restore", options)
+      let outcome = try await run("restore", golden, options)
       #expect(outcome.status == 78, outcome.comment)
     }
-    let ofSlave = try await run("check", [malformed])
+    let ofSlave = try await run("check", golden, [malformed])
     #expect(ofSlave.status == 78, ofSlave.comment)
     let scan = try folder.write("sheet.pdf", text: String(repeating: "x", count: 20_000))
-    let ofSheet = try await run("check", ["--key", scan])
+    let ofSheet = try await run("check", golden, ["--key", scan])
     #expect(ofSheet.status == 65, ofSheet.comment)
   }
 
@@ -102,11 +118,11 @@ import Testing
     }
   }
 
-  private func run(_ command: String, _ options: [String], without lost: String = "") async throws
-    -> TestCluster.Outcome
-  {
-    let sources = Self.slaves.filter { $0 != lost }.map { "\(Self.golden)/slaves/\($0)" }
-    let arguments = [command] + sources + ["--key", Self.golden + "/sheet.txt", "--json"]
+  private func run(
+    _ command: String, _ golden: Golden, _ options: [String], without lost: String = ""
+  ) async throws -> TestCluster.Outcome {
+    let sources = Self.slaves.filter { $0 != lost }.map { "\(golden.path)/slaves/\($0)" }
+    let arguments = [command] + sources + ["--key", golden.path + "/sheet.txt", "--json"]
     return TestCluster.Outcome(
       try await runProgram(
         TestCluster.program("sfmedir"), arguments + options,

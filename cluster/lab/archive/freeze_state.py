@@ -15,7 +15,15 @@ import time
 from pathlib import Path
 from typing import Any
 
-from cluster.lab.archive.make_golden import WARNING, Site, dicom, noise, other_formats, slices
+from cluster.lab.archive.make_golden import (
+    WARNING,
+    Site,
+    dicom,
+    noise,
+    other_formats,
+    slices,
+    write_typed_rows,
+)
 from cluster.lab.dicom.objects import encoded
 from cluster.lab.harness import HOST, Lab, kill, wait_for
 from cluster.lab.harness.devcluster import DEFAULT_MODEL
@@ -35,7 +43,7 @@ TERMS = {
     "participants": ["participant-1", "participant-2", "participant-3"],
     "classes": ["c0", "c1"], "network": {"depths": [1, 1, 1, 1], "dims": [4, 4, 8, 8]},
     "input_side": 32, "bits": 16, "begins_with": 1, "aggregation": "secure", "veto_loss": 1,
-    "stages": [{"name": "clean", "rounds": 2, "local_steps": 2, "batch": 4}],
+    "stages": [{"name": "clean", "rounds": 2, "local_epochs": 1, "batch": 8}],
     "weight_cap": 100, "model_goes_to": "consortium", "hours": 1,
 }  # fmt: skip
 # The answers that a later version must still give. The key is the name of the recorded file.
@@ -48,13 +56,17 @@ QUESTIONS = {
     "quotas": "sfmedir admin quota",
     "campaign": "sfmedir-learn campaign status frozen",
     "audit": "sfmedir admin audit",
+    "patients": "sfmedir patient show GOLD-9",
+    "datasets": "sfmedir dataset cases phantoms",
+    "holds": "sfmedir admin hold",
+    "rules": "sfmedir admin retention",
 }
 
 
 def start_cluster(lab: Lab) -> Any:
     """Starts the daemons of `dev up` on fixed ports."""
     folder = lab.root / "dev"
-    for number in range(24):
+    for number in range(64):
         picture = folder / f"training/c{number % 2}/{number}.png"
         picture.parent.mkdir(parents=True, exist_ok=True)
         picture.write_bytes(noise("PNG", 32))
@@ -64,7 +76,7 @@ def start_cluster(lab: Lab) -> Any:
         for number in range(1, count + 1)
     ]
     plan = {"format": 1, "model": str(DEFAULT_MODEL), "threshold": 0, "shadows": 0}
-    plan |= {"initialised": False, "page_port": PAGE_PORT, "nodes": nodes}
+    plan |= {"initialised": False, "synthetic": True, "page_port": PAGE_PORT, "nodes": nodes}
     (folder / "cluster.json").write_text(json.dumps(plan))
     training = f'training.pictures = "{folder}/training"\n'
     return lab.cluster("--encoder", ENCODER, folder=folder, participant=training)
@@ -91,6 +103,9 @@ def add_gateway(lab: Lab, cluster: Any, key_control: str) -> Any:
         join_file = "{state}.join"
         dicom_listen = "{HOST}:{DICOM_PORT}"
         reserve_free_mib = 0
+        [[senders]]
+        title = "PACS"
+        from = ["{HOST}"]
         [[pacs]]
         title = "PACS"
         from = ["{HOST}"]
@@ -117,7 +132,7 @@ def train_one_round(cluster: Any) -> None:
     learn("campaign", "resume", "frozen")
     learn("campaign", "pause", "frozen")
     log = cluster.folder / "logs/coordinator-1.log"
-    wait_for("the first round", lambda: "round=1 step=done" in log.read_text())
+    wait_for("the first round", lambda: "round=1 step=done" in log.read_text(), seconds=60)
 
 
 def fill(main: Any, cluster: Any) -> None:
@@ -125,7 +140,7 @@ def fill(main: Any, cluster: Any) -> None:
     main.upload(slices("removed", 1, 2, 2))
     main.upload(slices("withheld", 2, 1, 1))
     main.upload(other_formats())
-    main.upload(slices("erased", 5, 1, 1) | slices("revived", 6, 1, 1))
+    main.upload(slices("erased", 5, 1, 1) | slices("erased-later", 6, 1, 1))
     main.label("kept-1.dcm", "patient", "smoker=yes")
     main.label("kept-1.dcm", "study", "diagnosis=C22.0", "diagnosis_source=pathology")
     main.label("kept-3.dcm", "file", "finding=cyst", options=["--frame", 1, "--box", "2,3,8,9"])
@@ -143,13 +158,10 @@ def fill(main: Any, cluster: Any) -> None:
 
 
 def change_without_one_master(main: Any, cluster: Any) -> None:
-    """Leaves log entries that mcs-2 applies only after the upgrade, among them a revived file."""
-    revived = cluster.folder.with_name("revived-1.dcm")
-    cluster.command("get", main.ids[revived.name], "-o", revived)
-    main.remove(revived.name, "--erase")
+    """Leaves log entries that mcs-2 applies only after the upgrade."""
+    main.remove("erased-later-1.dcm", "--erase")
     cluster.command("node", "transfer", "mcs-1")
     cluster.dev("down", "--kill", "mcs-2")
-    main.upload({revived.name: revived.read_bytes()})
     main.upload(slices("late", 4, 1, 2))
     main.label("late-1.dcm", "series", "diagnosis=K76.0")
 
@@ -195,6 +207,7 @@ def freeze(lab: Lab, target: Path) -> None:
     )  # fmt: skip
     main = Site(lab, cluster, "main")
     fill(main, cluster)
+    write_typed_rows(main)
     Site(lab, cluster, "north", nora).upload({"north.png": noise("PNG", 16)})
     cluster.command("admin", "grant", "add", "research", "north")
     gateway = add_gateway(lab, cluster, key_control)

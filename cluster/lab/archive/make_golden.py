@@ -25,7 +25,6 @@ from cluster.lab.dicom.objects import encoded, picture, scan
 from cluster.lab.erasures import NO_DELAY, finish_erasures
 from cluster.lab.harness import ROOT, Lab, run, wait_for
 
-TABLES = ["manifest.csv", "labels.csv", "objections.csv", "lists.csv"]
 # An owner merges the objects of a series after 600 seconds without an upload.
 QUIET_SECONDS = 660
 WARNING = """
@@ -131,12 +130,14 @@ class Site:
         folder = self._lab.folder() / "export"
         self.command("export", folder, "--all")
         (target / self.name).mkdir(parents=True)
-        for table in TABLES:
-            shutil.copyfile(folder / table, target / self.name / table)
+        for table in folder.glob("*.csv"):
+            shutil.copyfile(table, target / self.name / table.name)
         files = read_table(folder / "manifest.csv")
         assert {row["file_name"]: row["sha256"] for row in files} == self.digests, files
         labels = {(row["level"], row["key"], row["value"].removeprefix("'"))
                   for row in read_table(folder / "labels.csv")}
+        # A diagnosis without a source gets this one if it replaces one with a source.
+        labels.discard(("series", "diagnosis_source", "correction"))
         assert labels == self._labels, labels ^ self._labels
         return [f"{self.digests[row['file_name']]}  {self.name}/{row['path']}\n" for row in files]
 
@@ -206,6 +207,16 @@ def write_third_part(main, cluster, clock):
     wait_for("the merge", lambda: main.count_objects("merged-1.dcm") == 1, pause=1)
 
 
+def write_typed_rows(main):
+    """Adds a merged person, a long report, a data set, a rule and a hold."""
+    main.upload(slices("person", 8, 1, 1) | slices("alias", 9, 1, 1))
+    main.command("patient", "merge", "GOLD-8", "GOLD-9", "--yes")
+    main.label("person-1.dcm", "study", "report=" + "No effusion. " * 700 + "A nodule.")
+    main.command("dataset", "freeze", "phantoms", main.ids["person-1.dcm"], main.ids["photo.jpg"])
+    main.command("admin", "retention", "--set", "general", "--years", 10, "--until-age", 28)
+    main.command("admin", "hold", "--patient", "GOLD-8", "--reason", "claim 1")
+
+
 def make(lab, target):
     library = lab.root / "clock.so"
     clock = lab.root / "clock"
@@ -218,6 +229,7 @@ def make(lab, target):
     write_first_part(main, cluster)
     write_second_part(main, cluster)
     write_third_part(main, cluster, clock)
+    write_typed_rows(main)
     north = add_site(lab, cluster, "north")
     north.upload({"north.png": noise("PNG", 16)})
     north.label("north.png", "series", "diagnosis=normal")

@@ -104,6 +104,14 @@ def test_the_golden_archive_gives_the_expected_files_and_labels(tmp_path):
 
 
 @pytest.mark.short
+def test_the_golden_archive_of_format_2_too(tmp_path):
+    golden = GOLDEN.with_name("format-2")
+    done = read_archive(tmp_path, sorted((golden / "slaves").iterdir()), [golden / "sheet.txt"])
+    assert (done.returncode, done.stderr) == (0, "")
+    assert described_by_reader(tmp_path) == described_by_export(golden / "expected")
+
+
+@pytest.mark.short
 @pytest.mark.parametrize("missing", SLAVES, ids=lambda slave: slave.name)
 def test_any_slave_may_be_missing(tmp_path, missing):
     done = read_archive(tmp_path, [slave for slave in SLAVES if slave != missing])
