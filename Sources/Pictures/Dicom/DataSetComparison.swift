@@ -34,9 +34,7 @@ extension DataSet {
       case (.bytes, .bytes) where hasSameValue(element.tag, as: copy): continue
       // The first fragment is the table of offsets.
       case (.fragments(let own), .fragments(let other))
-      where own.dropFirst().reduce(into: [], +=)[...]
-        .hasBytes(of: other.dropFirst().reduce(into: [], +=)[...]):
-        continue
+      where own.dropFirst().joined().elementsEqual(other.dropFirst().joined()): continue
       default: return .changed(element.tag)
       }
     }
