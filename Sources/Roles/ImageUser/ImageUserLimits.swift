@@ -21,8 +21,8 @@ public struct ImageUserLimits: Sendable {
 
   /// The minimum of `memoryBytes`, which also allows two files of the largest size.
   var leastMemoryBytes = 1 << 30
-  /// The most new objects of past studies that are fetched into the cache at once, and again in
-  /// each quarter of an hour.
+  /// The most new objects of old or undated studies that are fetched into the cache at once, and
+  /// again in each quarter of an hour.
   var pastArrivals = 500
   /// The time for which a query waits for the masters' latest changes.
   var catchUpTimeout = Duration.seconds(5)

@@ -14,7 +14,7 @@ final class Arrivals: Sendable {
   private let budget: Locked<TokenBucket>
   /// The units that a second or third prior must leave in the budget.
   private let reserve: Int
-  /// The objects of past studies that may still be fetched. More of them are a migration.
+  /// The budget for objects of old or undated studies, with one token for each object.
   private let past: Locked<TokenBucket>
   private let isEnabled: Bool
   private let news = Wakeup()
@@ -28,7 +28,7 @@ final class Arrivals: Sendable {
   /// The bytes for one token of the budget. A smaller file counts as this much too.
   private static let unitBytes = 128 << 10
   private static let maximumWaiting = 10_000
-  /// The age from which a study is past.
+  /// The age in days above which a study counts as old.
   private static let recentDays = 7
 
   init(_ limits: ImageUserLimits) {
@@ -94,8 +94,8 @@ final class Arrivals: Sendable {
     await prepareThumbnails(of: fetchPriors(of: byPatient, in: index, at: user), at: user)
   }
 
-  /// Counts an object of a past study, and returns whether too many of these have arrived. Nobody
-  /// waits for them, and fetching them would slow the migration.
+  /// Returns whether the object's study is old or undated, and the budget for such objects is used
+  /// up. If the budget has room, the object takes one token. Fetching more would slow a migration.
   private func isOfMigration(_ object: CatalogueObject, at user: ImageUser) -> Bool {
     guard let dicom = object.common.metadata?.dicom, !user.cache.folder.has(object.id) else {
       return false
