@@ -1,5 +1,4 @@
 import COpenSSL
-import CSystem
 
 /// An incremental SHA-256 (FIPS 180-4).
 public struct SHA256Hasher: ~Copyable {
@@ -38,15 +37,6 @@ public func sha256(_ bytes: [UInt8]) -> [UInt8] {
   var hasher = SHA256Hasher()
   hasher.update(bytes)
   return hasher.finalize()
-}
-
-/// Returns the SHA-256 of each of two byte strings. With SHA instructions, one pass computes both.
-public func sha256(_ first: [UInt8], and second: [UInt8]) -> (first: [UInt8], second: [UInt8]) {
-  var both = [UInt8](repeating: 0, count: 64)
-  guard sfm_sha256_pair(first, first.count, second, second.count, &both) == 1 else {
-    return (sha256(first), sha256(second))
-  }
-  return (Array(both[..<32]), Array(both[32...]))
 }
 
 /// Returns the HMAC-SHA256 (RFC 2104) of the concatenated parts, 32 bytes.

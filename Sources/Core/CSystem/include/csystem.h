@@ -15,11 +15,6 @@ uint32_t sfm_crc32c(uint32_t crc, const void *bytes, size_t count);
 /// Always uses tables. Tests compare both.
 uint32_t sfm_crc32c_portable(uint32_t crc, const void *bytes, size_t count);
 
-/// Writes the SHA-256 of two messages to `digests`, 32 bytes each, in about the time of the longer
-/// one. Returns 0, and writes nothing, if the processor has no SHA instructions.
-int sfm_sha256_pair(const uint8_t *first, size_t first_count, const uint8_t *second,
-                    size_t second_count, uint8_t *digests);
-
 /// memmem(3), but faster for a short needle in many bytes.
 const void *sfm_find_bytes(const void *bytes, size_t count, const void *needle, size_t length);
 

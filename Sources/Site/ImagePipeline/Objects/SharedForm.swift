@@ -4,6 +4,7 @@ import Dicom
 import Imaging
 import Messages
 import PictureReading
+import SiteMessages
 import SiteRules
 
 /// The form of a file that other sites get, and what rebuilds the original from it.
@@ -118,11 +119,10 @@ enum UploadSharing {
     }
   }
 
-  /// Returns the SHA-256 of the uploaded file and of what the shadows will hold, from one pass.
+  /// Returns the SHA-256 of the uploaded file and of what the shadows will hold.
   func digests(of upload: IncomingFile) -> (original: [UInt8], shared: [UInt8]) {
     if case .form(let form) = self, !form.isOriginal {
-      let both = sha256(upload.bytes, and: form.file)
-      return (both.first, both.second)
+      return (sha256(upload.bytes), sha256(form.file))
     }
     let digest = upload.spooled?.file.digest ?? sha256(upload.bytes)
     return (digest, digest)
