@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Generates the C files of Sources/Net/CWire, then Sources/Net/Messages/Generated, from
-# Protos/*.proto and Protos/reasons.md. The schemas of training go to Sources/Learning instead.
+# Generates the C files and the Swift types of Protos/*.proto and Protos/reasons.md. There are three
+# groups of schemas, so that a change recompiles only the roles that use its group.
 # Usage: Protos/generate.sh [OUTPUT_ROOT]
 # The default output is the repository. A test generates the C files into another folder and
 # compares them with the committed ones.
@@ -11,8 +11,8 @@ if ! command -v protoc-c >/dev/null; then
   echo "generate.sh: protoc-c is missing; run cluster/install-dependencies.sh" >&2
   exit 1
 fi
-archive=(common rpc health daemon keys archive trust journal kce scs operations retention datasets
-  mcs patients review gate versions findings priors mo mu pacs web reader raft audit)
+archive=(common rpc health daemon keys archive trust journal kce scs operations mcs raft audit)
+site=(retention datasets patients review gate versions findings priors mo mu pacs web reader)
 learning=(federation participant)
 unpruned=$(mktemp -d)
 trap 'rm -r "$unpruned"' EXIT
@@ -106,11 +106,13 @@ c_module() {
 }
 
 c_module registry.h sfm "$out/Sources/Net/CWire" "${archive[@]}"
+c_module site_registry.h sfm_site "$out/Sources/Net/CSiteWire" "${site[@]}"
 c_module learning_registry.h sfm_learning "$out/Sources/Learning/CLearningWire" "${learning[@]}"
 
 # wiregen reads the descriptors that are linked into it, so it is built from the new C files.
 if [ "$out" = "$root" ]; then
-  swift build --package-path "$root" --product wiregen >&2
-  "$(swift build --package-path "$root" --show-bin-path)/wiregen" "$root/Protos/reasons.md" \
-    "$out/Sources/Net/Messages/Generated" "$out/Sources/Learning/LearningMessages/Generated"
+  export SFMEDIR_PART=wiregen
+  swift build --package-path "$root" --scratch-path "$root/.build-protos" --product wiregen >&2
+  "$root/.build-protos/debug/wiregen" "$root/Protos/reasons.md" \
+    "$out"/Sources/{Net/Messages,Net/SiteMessages,Learning/LearningMessages}/Generated
 fi

@@ -1,8 +1,17 @@
 /// Compares the methods of `Protos` with the table of permissions.
 enum PermissionRules {
-  static let table = "Sources/Cluster/Enrollment/ClusterPermissions.swift"
-  static let learningTable = "Sources/Learning/LearningPolicy/LearningPermissions.swift"
-  static let learningSchemas: Set = ["Protos/federation.proto", "Protos/participant.proto"]
+  /// Returns the path of the table that has the methods of a schema.
+  static func table(of schema: String) -> String {
+    switch schema {
+    case "Protos/federation.proto", "Protos/participant.proto":
+      "Sources/Learning/LearningPolicy/LearningPermissions.swift"
+    case "Protos/mo.proto": "Sources/Site/SitePolicy/OwnerRules.swift"
+    case "Protos/mu.proto": "Sources/Site/SitePolicy/UserRules.swift"
+    case "Protos/pacs.proto": "Sources/Site/SitePolicy/GatewayRules.swift"
+    case "Protos/web.proto": "Sources/Site/SitePolicy/WebRules.swift"
+    default: "Sources/Cluster/Enrollment/ClusterPermissions.swift"
+    }
+  }
 
   /// Methods without a line in the table. Nobody may call them.
   static func missingMethods(in schemas: [SourceFile], table: SourceFile) -> [Problem] {

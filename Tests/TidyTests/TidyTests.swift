@@ -80,8 +80,7 @@ import Testing
 
   @Test func everyMethodHasPermissions() throws {
     for schema in Repository.sources where schema.language == .proto {
-      let isLearning = PermissionRules.learningSchemas.contains(schema.path)
-      let path = isLearning ? PermissionRules.learningTable : PermissionRules.table
+      let path = PermissionRules.table(of: schema.path)
       let table = try #require(Repository.sources.first { $0.path == path })
       expectNone(PermissionRules.missingMethods(in: [schema], table: table))
     }

@@ -7,6 +7,7 @@ import KeyControl
 import MasterState
 import Messages
 import SiteClient
+import SiteMessages
 import SiteRules
 
 /// Exports a site from the slaves' data into a folder: its decrypted files, its labels, its lists

@@ -4,6 +4,7 @@ import ImagePipeline
 import Keys
 import MasterState
 import Messages
+import SiteMessages
 
 extension StateBuilder {
   /// Returns the rows that delete each site's permission for links to studies, which ends all its

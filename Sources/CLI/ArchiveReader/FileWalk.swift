@@ -3,6 +3,7 @@ import ImagePipeline
 import MasterState
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 /// Opens the files of an archive, one patient at a time, and names all that is lost or damaged.

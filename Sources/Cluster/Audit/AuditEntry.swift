@@ -8,12 +8,11 @@ extension AuditEntry {
   /// changes anything.
   public static let begun = "BEGUN"
 
-  /// The entry's action in plain words, such as "searched".
-  public var verb: String {
-    // The files that an upload has not kept have entries of their own.
-    let hasKeptNothing = files.isEmpty && detail.isEmpty && outcome == "OK"
-    if action == ImageOwnerMethods.store.name, hasKeptNothing { return "sent files" }
-    return AuditPolicy.actions[action]?.verb ?? methodInWords ?? action
+  /// Returns the entry's action in plain words, such as "searched".
+  public func verb(in actions: [String: AuditAction]) -> String {
+    guard let known = actions[action] else { return methodInWords ?? action }
+    let isEmpty = files.isEmpty && detail.isEmpty && outcome == "OK"
+    return (isEmpty ? known.emptyVerb : nil) ?? known.verb
   }
 
   /// The name of the action's method as words, such as "put shadow"; nil if it is an event.

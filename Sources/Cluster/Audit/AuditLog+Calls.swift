@@ -47,7 +47,7 @@ extension AuditLog: CallAuditor {
     // Auditors read flushed entries only, and must see all that precede their call.
     let flushes =
       settings.isRequired || context.idempotency != .noSideEffects
-      || AuditPolicy.actions[context.method]?.event == .auditUsed
+      || settings.actions[context.method]?.event == .auditUsed
     let isRecorded = await append(
       makeEntry(context, detail: detail, error: error), files: files,
       flushes ? .flushed : .written)

@@ -40,7 +40,9 @@ public final class AuditLog: AuditTrail {
     let journal = AuditJournal(folder, node: node.uri, clock: clock)
     self.journal = journal
     budgets = Locked(CallerBudgets(callsPerSecond: settings.callsPerSecond))
-    export = settings.syslogSocket.map { SyslogExport(journal, to: $0, logger: logger) }
+    export = settings.syslogSocket.map {
+      SyslogExport(journal, to: $0, actions: settings.actions, logger: logger)
+    }
     // Events before the start need their deadline too.
     let backoff = Backoff(first: .seconds(1), longest: .seconds(1))
     workers.start(

@@ -9,6 +9,8 @@ public struct AuditSettings: Sendable, Equatable {
   /// The names of routine methods. Their calls are recorded only if they are refused, or if the
   /// handler adds files or a detail to the audit entry.
   public var exemptMethods = AuditPolicy.exempt
+  /// The verb and the DICOM event of each method and event, by its name.
+  public var actions = AuditPolicy.actions
   /// The texts that audit entries record as their action in place of an RPC method's name, keyed by
   /// that name. They give readable names to methods that `sfmedir` does not know, such as those of
   /// training.

@@ -12,14 +12,16 @@ struct DicomMessage {
 
   private let entry: AuditEntry
   private let hash: [UInt8]
+  private let verb: String
   private let event: DicomEvent
   private let node: Identity?
   private let time: String
 
-  init(_ entry: AuditEntry, hash: [UInt8]) {
+  init(_ entry: AuditEntry, hash: [UInt8], actions: [String: AuditAction]) {
     self.entry = entry
     self.hash = hash
-    let usual = AuditPolicy.actions[entry.action]?.event ?? .security
+    verb = entry.verb(in: actions)
+    let usual = actions[entry.action]?.event ?? .security
     event = entry.alarm || entry.refused ? .security : usual
     node = Identity(uri: entry.node)
     // The style truncates, so add half a millisecond against rounding errors.
@@ -48,7 +50,7 @@ struct DicomMessage {
     if entry.refused {
       content += code("EventTypeCode", "110132", "DCM", "Use of Restricted Function")
     } else {
-      content += code("EventTypeCode", entry.shortAction, Self.privateScheme, entry.verb)
+      content += code("EventTypeCode", entry.shortAction, Self.privateScheme, verb)
     }
     content += element("EventOutcomeDescription", [:], escaped(entry.outcome))
     let failed = entry.outcome != "OK" && entry.outcome != AuditEntry.begun
@@ -145,30 +147,5 @@ struct DicomMessage {
       }
     }
     return result
-  }
-}
-
-/// The kinds of messages of PS3.15 A.5.3.
-enum DicomEvent {
-  case query, read, updated, deleted, sent, received, auditUsed, security
-
-  var id: (code: String, meaning: String) {
-    switch self {
-    case .query: ("110112", "Query")
-    case .read, .updated, .deleted: ("110103", "DICOM Instances Accessed")
-    case .sent, .received: ("110104", "DICOM Instances Transferred")
-    case .auditUsed: ("110101", "Audit Log Used")
-    case .security: ("110113", "Security Alert")
-    }
-  }
-
-  var actionCode: String {
-    switch self {
-    case .query, .security: "E"
-    case .read, .sent, .auditUsed: "R"
-    case .received: "C"
-    case .updated: "U"
-    case .deleted: "D"
-    }
   }
 }

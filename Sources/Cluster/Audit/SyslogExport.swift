@@ -18,6 +18,7 @@ final class SyslogExport: Sendable {
 
   private let journal: AuditJournal
   private let socketPath: String
+  private let actions: [String: AuditAction]
   private let timeoutSeconds: Int
   private let logger: Logger
   private let failing = Locked(false)
@@ -26,7 +27,11 @@ final class SyslogExport: Sendable {
   /// A batch that a slow receiver can still read. Sending it again would duplicate it.
   private let unconfirmed = Locked<Delivery?>(nil)
 
-  init(_ journal: AuditJournal, to socketPath: String, timeoutSeconds: Int = 30, logger: Logger) {
+  init(
+    _ journal: AuditJournal, to socketPath: String,
+    actions: [String: AuditAction] = AuditPolicy.actions, timeoutSeconds: Int = 30, logger: Logger
+  ) {
+    self.actions = actions
     self.timeoutSeconds = timeoutSeconds
     self.journal = journal
     self.socketPath = socketPath
@@ -61,7 +66,9 @@ final class SyslogExport: Sendable {
     var next = window.following
     var batch = [UInt8]()
     for record in window.records where batch.count < Self.batchBytes {
-      if let entry = record.entry { batch += DicomMessage(entry, hash: record.tip.hash).frames }
+      if let entry = record.entry {
+        batch += DicomMessage(entry, hash: record.tip.hash, actions: actions).frames
+      }
       next = window.position(after: record)
     }
     guard !batch.isEmpty else { return try advance(to: next) }

@@ -5,6 +5,7 @@ import DevCluster
 import Messages
 import RPC
 import SearchBench
+import SiteMessages
 import Terminal
 
 struct BenchAuditCommand: ToolCommand {

@@ -3,6 +3,7 @@ import Base
 import Catalogue
 import Messages
 import SearchBench
+import SiteMessages
 import Terminal
 
 struct BenchCatalogueCommand: ToolCommand {

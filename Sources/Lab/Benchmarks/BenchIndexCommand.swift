@@ -5,6 +5,7 @@ import Keys
 import Messages
 import SearchBench
 import Similarity
+import SiteMessages
 import Terminal
 
 struct BenchIndexCommand: ToolCommand {

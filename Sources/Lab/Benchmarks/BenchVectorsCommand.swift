@@ -4,6 +4,7 @@ import Catalogue
 import Messages
 import SearchBench
 import Similarity
+import SiteMessages
 import Terminal
 
 struct BenchVectorsCommand: ToolCommand {

@@ -7,6 +7,7 @@ import Messages
 import RPC
 import SearchBench
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// The results of `sfmedir-lab bench repair`.

@@ -7,6 +7,7 @@ import ImagePipeline
 import Keys
 import Messages
 import Similarity
+import SiteMessages
 
 /// A generator of sealed records, as the user's daemon of their own site receives them.
 ///

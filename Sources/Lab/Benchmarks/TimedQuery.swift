@@ -3,6 +3,7 @@ import ClusterClient
 import ImagePipeline
 import Messages
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// Measures a query whose originals are received, verified and discarded.

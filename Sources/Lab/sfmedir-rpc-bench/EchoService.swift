@@ -1,6 +1,7 @@
 import Logging
 import Messages
 import RPC
+import SiteMessages
 
 /// The methods of the benchmark. No daemon serves them, so they have no schema. They borrow two
 /// messages of the archive that have a single field.

@@ -3,6 +3,7 @@ import Base
 import Foundation
 import Messages
 import RPC
+import SiteMessages
 
 struct Load: AsyncParsableCommand {
   static let configuration = CommandConfiguration(

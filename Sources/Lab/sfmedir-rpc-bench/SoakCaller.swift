@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// A caller of a soak: makes random calls one after another, and ends each in a random way.
 struct SoakCaller {

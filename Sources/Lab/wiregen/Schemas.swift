@@ -1,4 +1,5 @@
 import CLearningWire
+import CSiteWire
 import CWire
 
 /// The schemas that become one Swift module.
@@ -20,6 +21,18 @@ struct Schemas {
       messages: (0..<sfm_registered_message_count).map { sfm_registered_message_at($0).pointee },
       methods: (0..<sfm_registered_method_count).map { sfm_registered_method_at($0).pointee },
       oneofName: sfm_oneof_name)
+  }
+
+  static var site: Schemas {
+    Schemas(
+      infix: "Site", cModule: "CSiteWire", imports: ["Messages"],
+      messages: (0..<sfm_site_registered_message_count).map {
+        sfm_site_registered_message_at($0).pointee
+      },
+      methods: (0..<sfm_site_registered_method_count).map {
+        sfm_site_registered_method_at($0).pointee
+      },
+      oneofName: sfm_site_oneof_name)
   }
 
   static var learning: Schemas {

@@ -1,5 +1,5 @@
 // Reads the protobuf-c descriptors in CWire and writes one Swift file for each schema. Usage:
-// wiregen Protos/reasons.md ARCHIVE_FOLDER LEARNING_FOLDER
+// wiregen Protos/reasons.md ARCHIVE_FOLDER SITE_FOLDER LEARNING_FOLDER
 import CWire
 import Glibc
 
@@ -103,11 +103,11 @@ func fail(_ message: String, status: Int32) -> Never {
   exit(status)
 }
 
-func generate(_ schemas: Schemas, into folder: String) throws {
+/// - Parameter enums: the enumerations that the modules before this one have.
+func generate(_ schemas: Schemas, into folder: String, enums: inout Set<String>) throws {
   var texts: [String: String] = [:]
   var order: [String] = []
   var types: [String] = []
-  var enums: Set<String> = []
   for entry in schemas.messages {
     let file = String(cString: entry.file)
     if texts[file] == nil {
@@ -158,13 +158,15 @@ func registryText(_ types: [String], in schemas: Schemas) -> String {
     """
 }
 
-guard CommandLine.arguments.count == 4 else {
-  fail("usage: wiregen Protos/reasons.md ARCHIVE_FOLDER LEARNING_FOLDER", status: 64)
+guard CommandLine.arguments.count == 5 else {
+  fail("usage: wiregen Protos/reasons.md ARCHIVE_FOLDER SITE_FOLDER LEARNING_FOLDER", status: 64)
 }
 do {
   let folder = CommandLine.arguments[2]
-  try generate(.archive, into: folder)
-  try generate(.learning, into: CommandLine.arguments[3])
+  var enums: Set<String> = []
+  for (schemas, folder) in zip([Schemas.archive, .site, .learning], CommandLine.arguments[2...]) {
+    try generate(schemas, into: folder, enums: &enums)
+  }
   let reasons = try ReasonGenerator(page: contents(of: CommandLine.arguments[1]))
   try write(reasons.text, to: "\(folder)/Reason.swift")
 } catch {

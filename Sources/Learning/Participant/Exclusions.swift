@@ -2,6 +2,7 @@ import Base
 import Campaigns
 import Messages
 import RPC
+import SiteMessages
 
 /// The files that a site must not train on.
 struct Exclusions: Sendable {

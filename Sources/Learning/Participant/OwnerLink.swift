@@ -4,6 +4,7 @@ import LearningMessages
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// The calls of a participant to the owner of its site, which has the keys.
 struct OwnerLink: Sendable {

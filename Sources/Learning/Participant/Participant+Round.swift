@@ -7,6 +7,7 @@ import Logging
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// What a participant knows about the present order. A restart may lose it.
 struct RoundWork {

@@ -6,6 +6,7 @@ import Logging
 import Messages
 import Monitoring
 import RPC
+import SiteMessages
 
 /// Training at a hospital: the campaigns that its people have accepted, and checks of its pictures
 /// (docs/design/federation.md).

@@ -3,6 +3,7 @@ import Campaigns
 import LearningMessages
 import Messages
 import RPC
+import SiteMessages
 
 /// Tells the owner what campaigns learn from, so that receipts of erasures name them
 /// (docs/design/federation.md, 7.5).

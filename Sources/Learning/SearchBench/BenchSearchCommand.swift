@@ -10,6 +10,7 @@ import ModelCommands
 import Processes
 import Similarity
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// The command `sfmedir-learn bench search`, which measures the search, or compares two encoders.

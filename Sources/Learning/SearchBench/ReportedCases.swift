@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import SiteClient
+import SiteMessages
 import Tables
 import Terminal
 

@@ -235,6 +235,24 @@ void   sfmedir__v1__list_files_reply__init
   static const Sfmedir__V1__ListFilesReply init_value = SFMEDIR__V1__LIST_FILES_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__leader_clock__init
+                     (Sfmedir__V1__LeaderClock         *message)
+{
+  static const Sfmedir__V1__LeaderClock init_value = SFMEDIR__V1__LEADER_CLOCK__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__name_holds__init
+                     (Sfmedir__V1__NameHolds         *message)
+{
+  static const Sfmedir__V1__NameHolds init_value = SFMEDIR__V1__NAME_HOLDS__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__dataset_row_selection__init
+                     (Sfmedir__V1__DatasetRowSelection         *message)
+{
+  static const Sfmedir__V1__DatasetRowSelection init_value = SFMEDIR__V1__DATASET_ROW_SELECTION__INIT;
+  *message = init_value;
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_descriptors[4] =
 {
   {
@@ -3109,6 +3127,185 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_files_reply__descriptor =
   sfmedir__v1__list_files_reply__field_indices_by_name,
   1,  sfmedir__v1__list_files_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_files_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__leader_clock__field_descriptors[3] =
+{
+  {
+    "date_milliseconds",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LeaderClock, date_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "running_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LeaderClock, running_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "first_stored_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LeaderClock, first_stored_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__leader_clock__field_indices_by_name[] = {
+  0,   /* field[0] = date_milliseconds */
+  2,   /* field[2] = first_stored_milliseconds */
+  1,   /* field[1] = running_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__leader_clock__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__leader_clock__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.LeaderClock",
+  "LeaderClock",
+  "Sfmedir__V1__LeaderClock",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__LeaderClock),
+  3,
+  sfmedir__v1__leader_clock__field_descriptors,
+  sfmedir__v1__leader_clock__field_indices_by_name,
+  1,  sfmedir__v1__leader_clock__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__leader_clock__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__name_holds__field_descriptors[2] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NameHolds, name),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "hold_ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__NameHolds, n_hold_ids),
+    offsetof(Sfmedir__V1__NameHolds, hold_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__name_holds__field_indices_by_name[] = {
+  1,   /* field[1] = hold_ids */
+  0,   /* field[0] = name */
+};
+static const ProtobufCIntRange sfmedir__v1__name_holds__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__name_holds__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.NameHolds",
+  "NameHolds",
+  "Sfmedir__V1__NameHolds",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__NameHolds),
+  2,
+  sfmedir__v1__name_holds__field_descriptors,
+  sfmedir__v1__name_holds__field_indices_by_name,
+  1,  sfmedir__v1__name_holds__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__name_holds__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__dataset_row_selection__field_descriptors[3] =
+{
+  {
+    "after",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DatasetRowSelection, after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__DatasetRowSelection, n_ids),
+    offsetof(Sfmedir__V1__DatasetRowSelection, ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "subjects",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__DatasetRowSelection, n_subjects),
+    offsetof(Sfmedir__V1__DatasetRowSelection, subjects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__dataset_row_selection__field_indices_by_name[] = {
+  0,   /* field[0] = after */
+  1,   /* field[1] = ids */
+  2,   /* field[2] = subjects */
+};
+static const ProtobufCIntRange sfmedir__v1__dataset_row_selection__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__dataset_row_selection__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DatasetRowSelection",
+  "DatasetRowSelection",
+  "Sfmedir__V1__DatasetRowSelection",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DatasetRowSelection),
+  3,
+  sfmedir__v1__dataset_row_selection__field_descriptors,
+  sfmedir__v1__dataset_row_selection__field_indices_by_name,
+  1,  sfmedir__v1__dataset_row_selection__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__dataset_row_selection__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[27] =

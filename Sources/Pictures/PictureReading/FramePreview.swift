@@ -1,6 +1,7 @@
 import Dicom
 import Imaging
 import Messages
+import SiteMessages
 
 /// The picture or the values of a frame as a reader sends them, with what a viewer needs.
 struct FramePreview {

@@ -3,6 +3,7 @@ import ImageEncoder
 import Imaging
 import Messages
 import Similarity
+import SiteMessages
 
 /// The code of the confined process `sfmedir-reader`, which decodes files and runs the hash network
 /// and the encoder for a daemon. Daemons never call it in their own process.

@@ -1,6 +1,7 @@
 import ImageEncoder
 import Messages
 import Similarity
+import SiteMessages
 
 /// A daemon's request to a confined reader: which frames of a file to decode, and what to compute
 /// from them.

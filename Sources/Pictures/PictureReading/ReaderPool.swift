@@ -8,6 +8,7 @@ import Monitoring
 import Processes
 import RPC
 import Similarity
+import SiteMessages
 
 /// The readers of a daemon: confined processes that decode its files, and run the hash network and
 /// the encoder (docs/design/reader.md).

@@ -5,6 +5,7 @@ import Messages
 import Processes
 import RPC
 import Similarity
+import SiteMessages
 
 /// The child process `sfmedir-reader`. Its methods block, and one task uses it at a time.
 final class ReaderProcess: @unchecked Sendable {

@@ -3,6 +3,7 @@ import Imaging
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// The result of a confined reader's job on a file. The daemon checks all its values, because a
 /// malicious file may have taken control of the reader process.

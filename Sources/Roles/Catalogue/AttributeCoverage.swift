@@ -1,5 +1,6 @@
 import Cases
 import Messages
+import SiteMessages
 
 extension CatalogueIndex {
   /// Returns the confirmation for a filter with attributes or verdicts, and otherwise nil.

@@ -6,6 +6,7 @@ import Messages
 import RPC
 import SQLite
 import Similarity
+import SiteMessages
 import Words
 
 /// The index of a user's daemon: the descriptors and the catalogue of all files that it can open.

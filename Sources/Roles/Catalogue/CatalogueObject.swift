@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import ImagePipeline
 import Messages
+import SiteMessages
 
 /// An object as the catalogue keeps it in its SQL table `objects`: the metadata that its files
 /// share, the order and the known ids of these files, and its labels except the texts of reports.

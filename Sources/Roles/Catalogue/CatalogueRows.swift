@@ -2,6 +2,7 @@ import Base
 import Cases
 import ImagePipeline
 import Messages
+import SiteMessages
 
 /// One series in a page of a list from the catalogue: its description, the number by which the
 /// catalogue identifies it, and its position in the list.

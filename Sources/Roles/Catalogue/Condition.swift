@@ -5,6 +5,7 @@ import ImagePipeline
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import Words
 
 /// A validated filter for series, in a form that both the catalogue in memory and the one in

@@ -6,6 +6,7 @@ import Imaging
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// A property of a series that a filter can ask for. Values are compared exactly.
 struct Facet: Hashable, Sendable {

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Counts how many series have each value of the filters that people choose from a list.
 struct FilterTally {

@@ -3,6 +3,7 @@ import Cases
 import Messages
 import SQLite
 import Similarity
+import SiteMessages
 
 /// A series as the head of findings sees it: its kind, its labels, and which reports it has
 /// (docs/design/findings.md).

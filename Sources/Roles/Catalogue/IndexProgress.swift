@@ -4,6 +4,7 @@ import ImagePipeline
 import Keys
 import Messages
 import SQLite
+import SiteMessages
 
 /// The state of an index: the counts of its files, and its position in the masters' stream of
 /// changes.

@@ -2,6 +2,7 @@ import Cases
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 extension Condition {
   /// Validates a caller's filter, and converts it to a condition that no case meets only because

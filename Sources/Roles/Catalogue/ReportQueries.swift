@@ -1,6 +1,7 @@
 import Cases
 import Messages
 import Similarity
+import SiteMessages
 import Words
 
 /// A search by words, as the search by meaning continues it (docs/design/meaning.md).

@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// The run-length coding of an object's places. A series with equal steps takes a few bytes instead
 /// of four for each slice.

@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import SQLite
+import SiteMessages
 import Words
 
 /// The catalogue in SQL tables, with a row for each object and each series

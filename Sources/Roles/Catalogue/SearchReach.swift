@@ -1,5 +1,6 @@
 import ImagePipeline
 import Messages
+import SiteMessages
 import Words
 
 extension CatalogueIndex {

@@ -3,6 +3,7 @@ import Dicom
 import DicomNetwork
 import Messages
 import RPC
+import SiteMessages
 
 /// Storage commitment (PS3.4, annex J): tells a PACS which objects are stored intact.
 final class Commitments: Sendable {

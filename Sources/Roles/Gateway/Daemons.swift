@@ -2,6 +2,7 @@ import Base
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The calls that the gateway may make to the daemons of its site.
 protocol Daemons: Sendable {

@@ -3,6 +3,7 @@ import Enrollment
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// Hands spooled objects to the owner's daemon until they are stored or refused.
 final class Forwarder: Sendable {

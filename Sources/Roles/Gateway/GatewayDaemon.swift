@@ -2,13 +2,14 @@ import Base
 import DaemonSupport
 import Messages
 import RPC
+import SitePolicy
 
 extension NodeDaemon {
   /// Creates the daemon of a DICOM gateway from the configuration file at `path`. Throws if the
   /// file cannot be read or has an invalid setting.
   package static func gateway(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
-    let common = try CommonConfiguration(file)
+    let common = try CommonConfiguration.site(file)
     let settings = try GatewaySettings(file)
     let daemons = try SiteDaemonAddresses(file, common)
     try file.finish()

@@ -8,6 +8,7 @@ import Messages
 import Monitoring
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The gateway of a site: the DICOM node that receives objects and queries from a PACS. It has no
 /// key of the archive, and hands all objects to the site's owner and user daemons.

@@ -5,6 +5,7 @@ import DicomNetwork
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// Sends the priors of new studies to one PACS (docs/operate/pacs.md#send-priors-to-a-pacs).
 ///

@@ -3,6 +3,7 @@ import Dicom
 import DicomNetwork
 import Messages
 import RPC
+import SiteMessages
 
 /// Collects the objects that are sent to SIMILAR by study, and sends one answer for each study.
 final class SimilarQueries: Sendable {

@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 /// Deletes from the spool what officers have erased. The owner decides that by the identifiers in
 /// each file (docs/design/archive.md, section 7).

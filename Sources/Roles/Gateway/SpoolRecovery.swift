@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 /// Continues the work that the spool has from an earlier run, when an owner has opened its keys.
 final class SpoolRecovery: Sendable {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// Counts and names the acknowledged objects that the owner has dropped.
 ///

@@ -3,6 +3,7 @@ import Dicom
 import DicomNetwork
 import Messages
 import RPC
+import SiteMessages
 
 /// Stores an object in a PACS, moves it back, and compares the copy.
 ///

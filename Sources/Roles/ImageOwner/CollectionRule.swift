@@ -3,6 +3,7 @@ import Enrollment
 import ImagePipeline
 import Keys
 import Messages
+import SiteMessages
 import SiteRules
 
 /// A rule of the owner's configuration that puts new files into a collection if they have its

@@ -6,6 +6,7 @@ import Keys
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import Words
 
 /// The stored pictures with which a site takes part in a campaign for a head of findings: one of

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The operator's approval that this site takes part in one campaign in which several sites fit a
 /// head together (docs/design/federation.md, 7.3).

@@ -6,6 +6,7 @@ import Keys
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// What a site gives to a campaign for a head of labels or of findings.
 protocol HeadContribution: Sendable {

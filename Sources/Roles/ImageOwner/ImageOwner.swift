@@ -7,6 +7,7 @@ import Messages
 import PictureReading
 import RPC
 import Similarity
+import SiteMessages
 
 /// The image owner (MO, medical image owner): the role that receives files from its hospital,
 /// encrypts them, and sends them to the masters. It also labels, shares and removes stored files.

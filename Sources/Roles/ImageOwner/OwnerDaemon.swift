@@ -6,13 +6,14 @@ import Messages
 import Monitoring
 import PictureReading
 import RPC
+import SitePolicy
 
 extension NodeDaemon {
   /// Creates the daemon of an image owner from the configuration file at `path`. Throws if the file
   /// cannot be read or has an invalid setting.
   package static func imageOwner(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
-    let settings = try CommonConfiguration(file)
+    let settings = try CommonConfiguration.site(file)
     let masters = try file.masters()
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")

@@ -4,6 +4,7 @@ import ImagePipeline
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// Answers the site's participant, which trains but has no keys (docs/design/federation.md).
 extension ImageOwner {

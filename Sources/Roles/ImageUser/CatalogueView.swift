@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// The catalogue as one call sees it. The masters add the descriptions of files, which lie in the

@@ -4,6 +4,7 @@ import Imaging
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 
 /// Answers `GetFrame`.
 struct FrameService {

@@ -9,6 +9,7 @@ import PictureReading
 import RPC
 import SentenceModel
 import Similarity
+import SiteMessages
 import Words
 
 /// The image user (MU, medical image user): the role that finds stored files similar to a query

@@ -6,6 +6,7 @@ import ImagePipeline
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Returns parts and other encodings of DICOM files: their attributes, and their frames.

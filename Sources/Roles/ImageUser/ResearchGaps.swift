@@ -3,6 +3,7 @@ import Cases
 import Catalogue
 import Messages
 import RPC
+import SiteMessages
 
 /// Counts for a researcher the files without a pseudonymised form, which only the main index has.
 ///

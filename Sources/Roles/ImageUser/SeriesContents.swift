@@ -1,5 +1,6 @@
 import Catalogue
 import Messages
+import SiteMessages
 import SiteRules
 
 /// What a listing needs from the masters for one series. Parts that it does not need are empty.

@@ -5,6 +5,7 @@ import Dicom
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import SiteRules
 
 /// Answers `ListSeries` from the catalogue.

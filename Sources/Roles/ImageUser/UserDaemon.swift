@@ -8,6 +8,7 @@ import Monitoring
 import PictureReading
 import RPC
 import SentenceModel
+import SitePolicy
 import Words
 
 extension NodeDaemon {
@@ -15,7 +16,7 @@ extension NodeDaemon {
   /// cannot be read or has an invalid setting.
   package static func imageUser(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
-    let settings = try CommonConfiguration(file)
+    let settings = try CommonConfiguration.site(file)
     let masters = try file.masters()
     let sealKey = try file.optionalSealKey()
     let modelPath = try file.absolutePath("model")

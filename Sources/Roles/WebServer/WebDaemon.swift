@@ -6,6 +6,7 @@ import Logging
 import Messages
 import Monitoring
 import RPC
+import SitePolicy
 
 extension NodeDaemon {
   /// Creates the daemon of a web server from the configuration file at `path`. Throws if the file
@@ -16,7 +17,7 @@ extension NodeDaemon {
     _ path: String, listen: (@Sendable (@escaping HTTPServer.Handler) -> any HTTPListener)? = nil
   ) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
-    let common = try CommonConfiguration(file)
+    let common = try CommonConfiguration.site(file)
     let daemons = try SiteDaemonAddresses(file, common)
     let settings = try WebSettings(file)
     try file.finish()

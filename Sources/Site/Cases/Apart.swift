@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The reason why a search by words lists a series below its matches
 /// (docs/use/search.md#listed-apart).

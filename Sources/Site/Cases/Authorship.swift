@@ -1,5 +1,6 @@
 import Messages
 import RPC
+import SiteMessages
 
 extension Identity {
   /// The name under which the user's daemon saves this person's lists of cases and query pictures.

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The two documented forms of names and values. Both are frozen.
 package enum Spelling: Sendable {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The description of a series for the HTTP API and for exports. Its attributes, such as patient
 /// and date, come from the middle one of the series' files with pictures.

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The words by which tables, montages, the summary picture and the page describe a case.
 extension DicomAttributes {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The numbers of files that the archive has left out on purpose, by reason.
 public struct DropCounts: Sendable, CustomStringConvertible {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// Chooses the paths of an export's files, patient/study/series/file, and writes its manifest.csv.
 package struct ExportManifest {

@@ -1,6 +1,7 @@
 import Dicom
 import Imaging
 import Messages
+import SiteMessages
 
 /// Decides whether an upload stores, unpacks, skips or refuses a file that it finds in a folder.
 /// All clients use this rule (docs/reference/command-line.md).

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// The view that an entry of a list keeps, with its rules and its JSON form.
 extension KeptView {

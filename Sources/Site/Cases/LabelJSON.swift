@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 extension [Label] {
   /// The labels as a JSON object. Each key has a string, or an array if it has several values.

@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 extension Likeness {
   /// The degree of similarity in words, such as "very alike". People get one of four terms, because

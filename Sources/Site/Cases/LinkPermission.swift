@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 extension SiteSetting {
   /// The id of the setting with which officers allow links to studies. A restore deletes it.

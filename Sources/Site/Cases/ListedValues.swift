@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// The values in which a stored file differs from what a PACS lists for its study.
 package struct ListedValues: OptionSet, Hashable, Sendable, CustomStringConvertible {

@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 extension DicomAttributes {
   public init(_ summary: DicomSummary) {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// Writes omissions.csv: the files that an export lacks or has painted (docs/formats/export.md).
 ///

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// What a site does while no master answers (docs/design/cache.md#without-the-masters).
 package enum Outage {

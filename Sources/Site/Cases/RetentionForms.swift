@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 extension LegalHold {
   /// The most bytes of a reason.

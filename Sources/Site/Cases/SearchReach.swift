@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// What a search says about the pictures that it has not compared, at every door.
 extension QuerySummary {

@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 extension SlicePlaces {
   /// The room for the frames of one file in its metadata.

@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// Decides which titles and notes of a list leave with its teaching pages.
 ///

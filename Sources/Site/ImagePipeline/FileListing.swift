@@ -2,6 +2,7 @@ import Base
 import Keys
 import Messages
 import RPC
+import SiteMessages
 
 /// Lists stored files in pages and decrypts their metadata, for owners and users.
 public struct FileListing: Sendable {

@@ -5,6 +5,7 @@ import Logging
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// Reports the status of an owner's or user's daemon.
 public struct NodeStatus: Sendable {

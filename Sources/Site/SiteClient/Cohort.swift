@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 /// The stored cases that the rows of a ``CaseTable`` name, as far as the caller may list them.
 package struct Cohort: Sendable {

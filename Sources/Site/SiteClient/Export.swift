@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// The plan of an export: which files it has, and which it leaves out.
 ///

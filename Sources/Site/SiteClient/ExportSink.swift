@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// The destination of an export, such as a folder or a ZIP file.
 package protocol ExportSink {

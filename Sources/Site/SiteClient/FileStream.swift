@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 /// Fetches files from the user's daemon one after the other, many in each call. One task uses it at
 /// a time.

@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 /// Reads the DICOM attributes of many stored files from the user's daemon, without their pixels. It
 /// skips files that no longer exist, and those of patients who have objected to their use.

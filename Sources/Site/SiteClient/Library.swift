@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 /// A stored DICOM object that has the UIDs of a study and a series. Its own UID may be empty.
 package struct Instance: Sendable {

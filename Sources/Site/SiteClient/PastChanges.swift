@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The answer of a history or an undo, with the sums of all its entries.
 package struct PastChanges: Sendable {

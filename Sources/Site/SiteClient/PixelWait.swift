@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 extension Site {
   /// How long a wait for the check of pixels may last: at a terminal, and in a browser's request.

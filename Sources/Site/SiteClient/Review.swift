@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// Shows what is painted out or held back, and decides about it (docs/use/review.md).
 package struct Review: Sendable {

@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import DicomWeb
 import Messages
+import SiteMessages
 
 /// Answers the DICOM searches QIDO-RS and C-FIND, the latest studies first.
 ///

@@ -2,6 +2,7 @@ import Cases
 import Dicom
 import DicomWeb
 import Messages
+import SiteMessages
 
 /// The level at which a DICOM query searches. The raw value is the number of UIDs that name one
 /// item of this level: 0 for a patient, 1 for a study, 2 for a series and 3 for an instance.

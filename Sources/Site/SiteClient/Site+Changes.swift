@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// Changing what is stored. Each operation takes any number of targets, and returns an outcome for
 /// each, in order.

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// Frozen data sets (docs/use/datasets.md).
 extension Site {

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// Moving what a site keeps out to another cluster (docs/design/archive.md#another-cluster).
 extension Site {

@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// Selecting series, files and saved lists.
 extension Site {

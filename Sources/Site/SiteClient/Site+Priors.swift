@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// A series beside other series of its patient.
 package struct Comparison: Sendable {

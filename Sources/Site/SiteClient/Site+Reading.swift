@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// Reading files and frames, and searching by a picture.
 extension Site {

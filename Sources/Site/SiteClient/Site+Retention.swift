@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// Rules of retention, legal holds, and the growth of the archive (docs/operate/retention.md).
 extension Site {

@@ -1,5 +1,6 @@
 import Messages
 import RPC
+import SiteMessages
 
 /// The state of the site's daemons, and the settings that its web servers share.
 extension Site {

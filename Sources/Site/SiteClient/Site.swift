@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// The owner's and the user's daemon of a site, as every door calls them (docs/design/site.md).
 ///

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 
 /// Uploads many files to an owner's daemon over one `Store` stream, and matches each answer to its
 /// file. `Item` is any value by which the caller recognizes a file, such as its path.

@@ -2,6 +2,7 @@ import Base
 import Cases
 import Dicom
 import Messages
+import SiteMessages
 
 /// The derived row of a series has the searchable attributes that the summaries of its objects
 /// lack (docs/formats/rows.md#derived-attributes).

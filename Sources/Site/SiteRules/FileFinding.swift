@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 extension FileFinding {
   /// The `failure` of a file in which only a head was looked for.

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The attached row of a checked series (docs/formats/rows.md#findings-in-pixels).
 extension SeriesCheck: TypedValue {

@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// Decides whether a purpose admits the files of a case (docs/design/site.md#the-gate).
 package enum Gate {

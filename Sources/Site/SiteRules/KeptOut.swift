@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 extension KeptOut: TypedValue {
   /// What a former cluster of the site has kept out (docs/design/archive.md#another-cluster). No

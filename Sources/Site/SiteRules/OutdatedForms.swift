@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 extension FileMetadata {
   /// Whether the file's pseudonymised form was made by rules that change meanings or keep true

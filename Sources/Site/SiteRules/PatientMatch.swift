@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// The rules that say which studies are of one person (docs/design/patients.md#matching).
 public enum PatientMatch {

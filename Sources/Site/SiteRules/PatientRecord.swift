@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 extension PatientRecord: TypedValue {
   public static let rowType = RowType(1, of: Self.self, effect: .attached, history: .undoable)

@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 extension ReportPart: TypedValue {
   /// A part of a long report. It has no parent, so that labels can move and return without it.

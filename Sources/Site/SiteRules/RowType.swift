@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The value of a typed row (docs/formats/rows.md#typed-rows).
 ///

@@ -2,6 +2,7 @@ import Cases
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 /// What a DICOM file says about its patient's ids, besides the values in its summary.
 public struct StatedIDs: Sendable {

@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 extension TrainingRecord: TypedValue {
   /// A part of what a campaign has learned from. It outlasts erasures, as the model does.

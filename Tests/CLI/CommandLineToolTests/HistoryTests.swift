@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 import Terminal
 import TestScheduling
 import Testing

@@ -3,6 +3,7 @@ import Cases
 import ClusterClient
 import ImagePipeline
 import Messages
+import SiteMessages
 import Terminal
 import TestScheduling
 import TestSupport

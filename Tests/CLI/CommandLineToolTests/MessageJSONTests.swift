@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 import Terminal
 import TestScheduling
 import TestSupport
@@ -27,7 +28,7 @@ import Testing
         #expect(try Message(json: json).encoded() == message.encoded(), "\(json.text)")
       }
     }
-    for type in registeredMessageTypes { try check(type) }
+    for type in registeredMessageTypes + registeredSiteMessageTypes { try check(type) }
   }
 
   @Test(arguments: [

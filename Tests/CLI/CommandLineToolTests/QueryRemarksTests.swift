@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import Testing
 

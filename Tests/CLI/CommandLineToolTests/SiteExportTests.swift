@@ -3,6 +3,7 @@ import Cases
 import Glibc
 import ImagePipeline
 import Messages
+import SiteMessages
 import Terminal
 import TestScheduling
 import TestSupport

@@ -3,6 +3,7 @@ import DaemonSupport
 import Dicom
 import DicomWeb
 import Messages
+import SiteMessages
 import Words
 
 @testable import Buckets

@@ -13,6 +13,7 @@ import Messages
 import RPC
 import Shadows
 import Similarity
+import SiteMessages
 
 @testable import Audit
 @testable import ImagePipeline

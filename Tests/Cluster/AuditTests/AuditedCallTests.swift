@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

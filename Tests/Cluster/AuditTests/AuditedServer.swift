@@ -2,6 +2,8 @@ import Base
 import Messages
 import RPC
 import RPCTesting
+import SiteMessages
+import SitePolicy
 import TestSupport
 import Testing
 
@@ -50,7 +52,7 @@ final class AuditedServer: Sendable {
   }
 
   init(_ change: (inout AuditSettings) -> Void = { _ in }) async throws {
-    var settings = AuditSettings()
+    var settings = AuditSettings().forSite
     // Most tests count entries, and a required audit has two for each change.
     settings.isRequired = false
     change(&settings)

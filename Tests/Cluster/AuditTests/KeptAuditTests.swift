@@ -163,7 +163,7 @@ private final class Keeper: Sendable {
     (MasterCloudMethods.completeID.name, "complete id"), ("mass change", "mass change"),
   ])
   func auditorsSeeWordsInsteadOfMethods(action: String, verb: String) {
-    #expect(AuditEntry(action: action).verb == verb)
+    #expect(AuditEntry(action: action).verb(in: AuditSettings().actions) == verb)
   }
 
   @Test func aDamagedEntryIsSkippedAndNamed() async throws {

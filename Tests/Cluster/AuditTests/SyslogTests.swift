@@ -2,6 +2,8 @@ import Base
 import Foundation
 import Messages
 import RPC
+import SiteMessages
+import SitePolicy
 import TestScheduling
 import TestSupport
 import Testing
@@ -179,7 +181,8 @@ import Testing
     // Each export is new, as after a restart.
     func export(seconds: Int = 1) async -> Bool {
       let export = SyslogExport(
-        journal, to: directory.path("socket"), timeoutSeconds: seconds, logger: log.logger)
+        journal, to: directory.path("socket"), actions: AuditSettings().forSite.actions,
+        timeoutSeconds: seconds, logger: log.logger)
       await export.catchUp()
       return !export.isFailing
     }

@@ -1,7 +1,8 @@
-import CWire
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
+import SitePolicy
 import TestScheduling
 import Testing
 
@@ -10,7 +11,7 @@ import Testing
     Set(
       try Role.allCases.filter { role in
         let caller = try #require(Identity(cluster: "test", role: role, node: "n"))
-        return PermissionTable.cluster.refusal(of: method, to: caller) == nil
+        return PermissionTable.site.refusal(of: method, to: caller) == nil
       })
   }
 
@@ -87,7 +88,7 @@ import Testing
     """
 
   @Test func everyRoleMayCallExactlyItsMethods() throws {
-    let table = PermissionTable.cluster
+    let table = PermissionTable.site
     let rows = Self.expected.split(separator: "\n").map { line in
       line.split(separator: ":").map { $0.split(separator: " ").map(String.init) }
     }
@@ -111,7 +112,7 @@ import Testing
   }
 
   @Test func aStolenCoordinatorGetsNoKeyAndNoImage() throws {
-    let allowed = try PermissionTable.cluster.methods.filter {
+    let allowed = try PermissionTable.site.methods.filter {
       try mayCall($0).contains(.coordinator)
     }
     let names = allowed.compactMap { $0.split(separator: "/").last }.sorted()
@@ -120,12 +121,8 @@ import Testing
   }
 
   @Test func theTableOfPermissionsHasExactlyTheMethodsOfTheSchemas() {
-    var names: Set<String> = []
-    for index in 0..<sfm_registered_method_count {
-      let entry = sfm_registered_method_at(index).pointee
-      names.insert(
-        String(cString: entry.service.pointee.name) + "/" + String(cString: entry.method))
-    }
+    let names = Set(registeredMethods.map(\.name))
     #expect(PermissionTable.cluster.methods == names)
+    #expect(PermissionTable.site.methods == names.union(registeredSiteMethods.map(\.name)))
   }
 }

@@ -6,6 +6,7 @@ import ImageTestSupport
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

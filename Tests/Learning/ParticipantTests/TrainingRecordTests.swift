@@ -3,6 +3,7 @@ import Campaigns
 import ImageTestSupport
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

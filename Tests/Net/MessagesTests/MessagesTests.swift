@@ -2,6 +2,7 @@ import Base
 import CWire
 import Foundation
 import Messages
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing
@@ -110,25 +111,19 @@ import Testing
   }
 
   @Test func everyMethodIsRegisteredOnce() {
-    var names: Set<String> = []
-    for index in 0..<sfm_registered_method_count {
-      let method = sfm_registered_method_at(index).pointee
-      let name = String(cString: method.service.pointee.name) + "/" + String(cString: method.method)
-      #expect(names.insert(name).inserted)
-    }
+    let all = registeredMethods + registeredSiteMethods
+    let names = Set(all.map(\.name))
     #expect(names.contains(MasterCloudMethods.putObject.name))
     #expect(names.contains(KeyControlMethods.join.name))
-    #expect(names.count == sfm_registered_method_count)
+    #expect(names.count == all.count)
   }
 
   /// All methods may be repeated except those that act again (docs/formats/wire.md, "Worth
   /// repeating").
   @Test func theSchemaDeclaresIdempotentMethods() {
-    var unmarked: Set<String> = []
-    for index in 0..<sfm_registered_method_count {
-      let method = sfm_registered_method_at(index).pointee
-      if method.idempotency == 0 { unmarked.insert(String(cString: method.method)) }
-    }
+    let unmarked = Set(
+      (registeredMethods + registeredSiteMethods).filter { $0.idempotency == .unknown }
+        .compactMap { $0.name.split(separator: "/").last })
     #expect(
       unmarked == [
         "Join", "RotateKeys", "RetireKeys", "WithdrawGrant", "CreateToken", "RevokeMember",
@@ -148,7 +143,9 @@ import Testing
     try await run("/bin/bash", [root.path + "/Protos/generate.sh", scratch.path])
     // The descriptors of this program come from the committed C files, which are compared below.
     let generator = try #require(productsFolder()) + "/wiregen"
-    let swift = ["Net/Messages", "Learning/LearningMessages"].map { "Sources/\($0)/Generated" }
+    let swift = ["Net/Messages", "Net/SiteMessages", "Learning/LearningMessages"].map {
+      "Sources/\($0)/Generated"
+    }
     let outputs = swift.map { scratch.path($0) }
     for folder in outputs {
       try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)

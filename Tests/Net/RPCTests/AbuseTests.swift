@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Messages
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

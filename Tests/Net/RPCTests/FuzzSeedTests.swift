@@ -3,6 +3,7 @@ import CWire
 import Foundation
 import LearningMessages
 import Messages
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing
@@ -78,7 +79,7 @@ import Testing
         String(cString: sfm_registered_message_at(index).pointee.descriptor.pointee.name))
     }
     func name<M: WireMessage>(_: M.Type) -> String { M.protobufName }
-    names.formUnion(registeredLearningMessageTypes.map { name($0) })
+    names.formUnion((registeredSiteMessageTypes + registeredLearningMessageTypes).map { name($0) })
     #expect(Set(FuzzProgram.messageTypes.map { name($0) }) == names)
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 import TestSupport
 
 @testable import RPC

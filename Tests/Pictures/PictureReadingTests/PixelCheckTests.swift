@@ -3,6 +3,7 @@ import ImageTestSupport
 import Imaging
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

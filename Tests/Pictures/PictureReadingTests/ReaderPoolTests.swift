@@ -4,6 +4,7 @@ import Imaging
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -5,6 +5,7 @@ import ImageTestSupport
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

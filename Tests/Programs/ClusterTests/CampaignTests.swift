@@ -3,6 +3,7 @@ import Foundation
 import Imaging
 import Messages
 import Similarity
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -10,6 +10,7 @@ import Logging
 import Messages
 import RPC
 import Raft
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing
@@ -225,7 +226,7 @@ final class Thief: Sendable {
 
   /// The methods that the certificate's roles may call.
   var permittedMethods: [any AnyMethod] {
-    (registeredMethods + registeredLearningMethods).filter { method in
+    (registeredMethods + registeredSiteMethods + registeredLearningMethods).filter { method in
       PermissionTable.learning.isOpen(method.name)
         || !PermissionTable.learning.roles(of: method.name).isDisjoint(with: identity.roles)
     }

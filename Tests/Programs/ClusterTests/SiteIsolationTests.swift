@@ -7,6 +7,7 @@ import LearningMessages
 import LearningPolicy
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing
@@ -132,7 +133,8 @@ import Testing
 
   private func printTable(_ outcomes: [String: Set<String>]) {
     print("table: | method | roles of a site that may call it | answers from outside the site |")
-    for method in (registeredMethods + registeredLearningMethods).map(\.name)
+    for method in (registeredMethods + registeredSiteMethods + registeredLearningMethods).map(
+      \.name)
     where PermissionTable.learning.methods.contains(method) {
       let roles =
         PermissionTable.learning.isOpen(method)

@@ -3,6 +3,7 @@ import Dicom
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -1,6 +1,7 @@
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import Testing
 

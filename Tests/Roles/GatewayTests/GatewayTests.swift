@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -7,6 +7,7 @@ import Messages
 import RPC
 import Secrets
 import Simulator
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

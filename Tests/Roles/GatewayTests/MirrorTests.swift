@@ -2,6 +2,7 @@ import Base
 import DaemonSupport
 import Dicom
 import Messages
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

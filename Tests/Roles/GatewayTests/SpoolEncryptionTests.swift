@@ -2,6 +2,7 @@ import Base
 import Messages
 import Secrets
 import Simulator
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import SiteMessages
 import SiteRules
 import TestScheduling
 import TestSupport

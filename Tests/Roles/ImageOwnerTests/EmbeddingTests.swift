@@ -3,6 +3,7 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import PictureReading
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -3,6 +3,7 @@ import Dicom
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -6,6 +6,7 @@ import ImageTestSupport
 import Keys
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

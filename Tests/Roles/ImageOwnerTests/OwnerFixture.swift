@@ -9,6 +9,7 @@ import Messages
 import RPC
 import Similarity
 import SiteClient
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

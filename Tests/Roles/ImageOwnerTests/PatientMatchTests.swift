@@ -4,6 +4,7 @@ import Dicom
 import ImageTestSupport
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 import TestScheduling
 import TestSupport

@@ -5,6 +5,7 @@ import ImageTestSupport
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 import SiteRules
 import TestScheduling
 import TestSupport

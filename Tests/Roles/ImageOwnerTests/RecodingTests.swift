@@ -4,6 +4,7 @@ import ImageTestSupport
 import Imaging
 import Messages
 import Similarity
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

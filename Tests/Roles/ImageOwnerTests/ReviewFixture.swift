@@ -3,6 +3,7 @@ import ImageTestSupport
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Testing
 
 @testable import ImageOwner

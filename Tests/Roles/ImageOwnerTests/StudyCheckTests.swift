@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

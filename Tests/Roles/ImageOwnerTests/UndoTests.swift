@@ -2,6 +2,7 @@ import Dicom
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -3,6 +3,7 @@ import ImageTestSupport
 import Messages
 import RPC
 import SentenceModel
+import SiteMessages
 import TestScheduling
 import Testing
 

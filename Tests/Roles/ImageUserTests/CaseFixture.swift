@@ -4,6 +4,7 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import SiteMessages
 import Testing
 
 @testable import ImageUser

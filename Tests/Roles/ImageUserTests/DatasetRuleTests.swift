@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import Similarity
+import SiteMessages
 import SiteRules
 import TestScheduling
 import Testing

@@ -6,6 +6,7 @@ import Imaging
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -3,6 +3,7 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -1,5 +1,6 @@
 import Messages
 import SiteClient
+import SiteMessages
 
 /// Keeps an export in memory.
 struct MemorySink: ExportSink {

@@ -3,6 +3,7 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import Similarity
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

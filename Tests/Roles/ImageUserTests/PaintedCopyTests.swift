@@ -6,6 +6,7 @@ import ImageTestSupport
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import SiteRules
 import TestScheduling
 import TestSupport

@@ -3,6 +3,7 @@ import Dicom
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import SiteMessages
 import SiteRules
 import TestScheduling
 import Testing

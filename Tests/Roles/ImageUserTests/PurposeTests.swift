@@ -5,6 +5,7 @@ import ImageTestSupport
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -6,6 +6,7 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

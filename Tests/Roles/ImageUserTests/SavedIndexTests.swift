@@ -7,6 +7,7 @@ import Keys
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

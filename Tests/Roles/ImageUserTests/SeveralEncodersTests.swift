@@ -4,6 +4,7 @@ import ImageEncoder
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -10,6 +10,7 @@ import Messages
 import RPC
 import SentenceModel
 import Similarity
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

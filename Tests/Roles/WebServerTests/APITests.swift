@@ -4,6 +4,7 @@ import HTTP
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// The methods of the owner's and the user's daemon that change or fetch something.
 final class FakeSite: Sendable {

@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -5,6 +5,7 @@ import HTTP
 import ImageTestSupport
 import Messages
 import RPC
+import SiteMessages
 import TestSupport
 import Testing
 

@@ -1,5 +1,6 @@
 import Cases
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 

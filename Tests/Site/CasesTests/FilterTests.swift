@@ -2,6 +2,7 @@ import Base
 import Cases
 import Dicom
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 

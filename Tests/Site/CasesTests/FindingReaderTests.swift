@@ -1,6 +1,7 @@
 import Cases
 import Dicom
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 import Words

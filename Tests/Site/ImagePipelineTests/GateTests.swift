@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import SiteMessages
 import SiteRules
 import TestScheduling
 import Testing

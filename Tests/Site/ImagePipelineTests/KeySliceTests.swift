@@ -1,6 +1,7 @@
 import Dicom
 import ImageTestSupport
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -1,6 +1,7 @@
 import Cases
 import ImageTestSupport
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 

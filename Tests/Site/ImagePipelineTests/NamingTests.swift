@@ -1,6 +1,7 @@
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 

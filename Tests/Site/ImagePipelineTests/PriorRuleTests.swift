@@ -1,6 +1,7 @@
 import Cases
 import Dicom
 import Messages
+import SiteMessages
 import SiteRules
 import TestScheduling
 import Testing

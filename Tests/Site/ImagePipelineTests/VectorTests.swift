@@ -1,6 +1,7 @@
 import Base
 import Keys
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 

@@ -4,6 +4,7 @@ import ImageTestSupport
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing

@@ -7,6 +7,7 @@ import Messages
 import PictureReading
 import RPC
 import RPCTesting
+import SitePolicy
 import TestSupport
 
 /// Servers and channels within this process. Identities are given without certificates.
@@ -80,7 +81,7 @@ public final class TestNetwork: Sendable {
   /// person at the command line.
   public func serve(
     _ role: Role, _ node: String, interceptors: [any ServerInterceptor] = [],
-    permissions: PermissionTable = .cluster, _ register: (inout Router) -> Void
+    permissions: PermissionTable = .site, _ register: (inout Router) -> Void
   ) throws -> (server: Server, channel: Channel) {
     var router = Router()
     register(&router)
@@ -187,7 +188,7 @@ public final class TestNetwork: Sendable {
 
   static func makeServer(
     _ router: Router, _ address: Address, _ group: EventLoopGroup, audit: CapturedAudit? = nil,
-    interceptors: [any ServerInterceptor] = [], permissions: PermissionTable = .cluster
+    interceptors: [any ServerInterceptor] = [], permissions: PermissionTable = .site
   ) -> Server {
     var configuration = ServerConfiguration(
       address: address, cluster: cluster, permissions: permissions)

@@ -7,6 +7,7 @@ import Messages
 import PictureReading
 import RPC
 import Similarity
+import SiteMessages
 import SiteRules
 
 /// An object with the first versions of its rows, sealed without an owner and without a master.

@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 extension QueryReply {
   public var summary: QuerySummary? {

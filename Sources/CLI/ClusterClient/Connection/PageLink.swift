@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 /// A one-time link to the web page that logs a browser in as the person.

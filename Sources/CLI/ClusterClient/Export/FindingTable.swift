@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// The table of the findings that a site's readers have saved or switched off
 /// (docs/formats/export.md#the-tables-of-a-site).

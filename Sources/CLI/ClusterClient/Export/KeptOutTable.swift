@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The table of a site's erasures and tombstones (docs/formats/export.md#what-stays-out).
 package enum KeptOutTable {

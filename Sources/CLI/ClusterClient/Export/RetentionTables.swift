@@ -3,6 +3,7 @@ import Cases
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The tables of a site's legal holds and rules (docs/formats/export.md#holds-and-rules).
 package struct RetentionTables {

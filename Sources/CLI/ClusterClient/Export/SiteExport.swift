@@ -4,6 +4,7 @@ import Dicom
 import Glibc
 import Messages
 import SiteClient
+import SiteMessages
 import Tables
 import Terminal
 

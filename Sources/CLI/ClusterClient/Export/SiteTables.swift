@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Messages
 import SiteClient
+import SiteMessages
 
 /// The CSV tables of a site's export: its labels, its lists of cases, its patients, and those who
 /// have objected to sharing and training (docs/formats/export.md).

@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 import Terminal
 
 /// Formats what is known about files and series, for tables and JSON.

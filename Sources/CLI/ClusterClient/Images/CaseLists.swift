@@ -1,6 +1,7 @@
 import Base
 import Messages
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// The result of looking up a saved list of cases (files that a person has collected) by its name

@@ -3,6 +3,7 @@ import Cases
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 extension Site {

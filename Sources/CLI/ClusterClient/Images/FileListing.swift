@@ -2,6 +2,7 @@ import Base
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 extension ClusterConnection {
   /// Returns the ids of all files of the patient, study, series or file whose id begins with

@@ -2,6 +2,7 @@ import Base
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// Sends stored files to a PACS: fetches each from the user's daemon with the person's permissions,

@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Messages
+import SiteMessages
 import Terminal
 
 /// Receives a downloaded file in pieces, writes it to its destination, and verifies its SHA-256.

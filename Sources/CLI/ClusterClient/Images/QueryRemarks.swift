@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 import Terminal
 
 /// Warnings and notes about a picture and its search results.

@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Imaging
 import Messages
+import SiteMessages
 import Terminal
 
 /// The picture with which a person searches: a local file, or a stored case that an id or a series

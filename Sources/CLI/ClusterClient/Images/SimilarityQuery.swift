@@ -3,6 +3,7 @@ import Cases
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// A search through the image user's daemon.

@@ -1,5 +1,6 @@
 import Cases
 import Messages
+import SiteMessages
 import Terminal
 
 /// The result of an upload for one file: stored, already there, skipped, failed or not tried. Each

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 /// The outcomes and the progress of an upload. Files are identified by their index.

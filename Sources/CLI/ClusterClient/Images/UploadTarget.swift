@@ -2,6 +2,7 @@ import Base
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// The calls that an upload makes to an owner's daemon.

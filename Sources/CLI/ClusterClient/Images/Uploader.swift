@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 /// Uploads many files: hashes them, asks in batches which ones are stored already, and sends the

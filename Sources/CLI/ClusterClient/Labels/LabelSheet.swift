@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// The CSV file that `label --export` writes. Each labelled file has separate rows for the labels
 /// of its patient, study, series and itself, and for the labels of each frame or box in it.

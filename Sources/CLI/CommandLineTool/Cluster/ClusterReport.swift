@@ -2,6 +2,7 @@ import Base
 import ClusterClient
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 /// The state of all daemons, as they report it.

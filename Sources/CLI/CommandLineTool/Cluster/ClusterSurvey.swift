@@ -2,6 +2,7 @@ import Base
 import ClusterClient
 import Messages
 import RPC
+import SiteMessages
 
 /// Asks all daemons for their state.
 enum ClusterSurvey {

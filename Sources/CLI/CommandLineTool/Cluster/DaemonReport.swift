@@ -4,6 +4,7 @@ import ClusterClient
 import DaemonSupport
 import Messages
 import RPC
+import SiteMessages
 
 /// The state of one daemon, as it reports it.
 struct DaemonReport: Sendable {

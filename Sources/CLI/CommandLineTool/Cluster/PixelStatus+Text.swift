@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 import Terminal
 
 /// What `status` says about an owner's check of pixels.

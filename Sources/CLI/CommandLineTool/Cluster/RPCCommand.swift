@@ -4,6 +4,7 @@ import ClusterClient
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 struct RPCCommand: AsyncParsableCommand {
@@ -13,7 +14,7 @@ struct RPCCommand: AsyncParsableCommand {
 
   /// The methods whose full name is this one, or ends with it after a dot or a slash.
   static func methods(named name: String) throws -> [any AnyMethod] {
-    let found = registeredMethods.filter { method in
+    let found = (registeredMethods + registeredSiteMethods).filter { method in
       [".", "/"].contains { ".\(method.name)".hasSuffix($0 + name) }
     }
     guard found.isEmpty else { return found }

@@ -3,6 +3,7 @@ import Cases
 import ClusterClient
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 extension Role {

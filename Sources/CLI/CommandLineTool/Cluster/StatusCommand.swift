@@ -5,6 +5,7 @@ import Installation
 import KeyControl
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 struct StatusCommand: ClusterCommand {

@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 import Terminal
 
 /// Prints data sets, their cards and their cases.

@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// Selects changes by time and person, for `history` and `undo`.
 struct ChangeOptions: ParsableArguments, Sendable {

@@ -1,6 +1,7 @@
 import Base
 import ClusterClient
 import Messages
+import SiteMessages
 import Terminal
 
 /// Shows changes grouped by their command, the oldest first.

@@ -3,6 +3,7 @@ import Base
 import ClusterClient
 import Glibc
 import Messages
+import SiteMessages
 import Terminal
 
 struct UndoCommand: ClusterCommand {

@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 import Terminal
 
 /// What `ls` shows below the matches of a search by words.

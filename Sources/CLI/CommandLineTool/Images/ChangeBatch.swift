@@ -3,6 +3,7 @@ import ClusterClient
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 /// Applies one kind of change (remove, restore or move) to several targets, and reports each.

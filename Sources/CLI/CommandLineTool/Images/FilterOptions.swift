@@ -5,6 +5,7 @@ import ClusterClient
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// The filters of `ls`, `query` and `export`: an option for each of ``Filter/all``.

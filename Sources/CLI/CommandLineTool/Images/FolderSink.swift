@@ -3,6 +3,7 @@ import Cases
 import ClusterClient
 import Messages
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// Writes an export into a folder, and prints a line of JSON for each file.

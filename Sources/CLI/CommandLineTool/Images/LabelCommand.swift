@@ -6,6 +6,7 @@ import Imaging
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 struct LabelCommand: ClusterCommand {

@@ -5,6 +5,7 @@ import ClusterClient
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 struct ListsCommand: ClusterCommand {

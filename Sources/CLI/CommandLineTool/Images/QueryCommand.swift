@@ -5,6 +5,7 @@ import ClusterClient
 import Imaging
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 struct QueryCommand: ClusterCommand {

@@ -2,6 +2,7 @@ import Cases
 import ClusterClient
 import Imaging
 import Messages
+import SiteMessages
 import Terminal
 
 extension CaseSheet {

@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import ClusterClient
 import Messages
+import SiteMessages
 import Terminal
 
 struct RemoveCommand: ClusterCommand {

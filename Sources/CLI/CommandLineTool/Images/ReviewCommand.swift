@@ -4,6 +4,7 @@ import Cases
 import ClusterClient
 import Messages
 import SiteClient
+import SiteMessages
 import Terminal
 
 struct ReviewCommand: ClusterCommand {

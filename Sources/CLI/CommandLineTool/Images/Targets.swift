@@ -5,6 +5,7 @@ import ClusterClient
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// The patients, studies, series or files that a person has named.

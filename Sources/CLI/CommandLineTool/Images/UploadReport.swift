@@ -2,6 +2,7 @@ import Base
 import Cases
 import ClusterClient
 import Messages
+import SiteMessages
 import Terminal
 
 struct UploadReport {

@@ -3,6 +3,7 @@ import Cases
 import ClusterClient
 import Messages
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// Prints patients with their names, birth dates and studies.

@@ -3,6 +3,7 @@ import Cases
 import ClusterClient
 import Messages
 import SiteClient
+import SiteMessages
 import Terminal
 
 /// The studies that one decision erases, and their orders (docs/design/retention.md#the-erasure).

@@ -6,6 +6,7 @@ import Enrollment
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 struct RetentionCommand: ClusterCommand {

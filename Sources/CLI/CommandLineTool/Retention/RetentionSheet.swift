@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 import Terminal
 
 /// Prints the rules of retention, and what they say about studies.

@@ -4,6 +4,7 @@ import Cases
 import ClusterClient
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 struct PacsCommand: AsyncParsableCommand {

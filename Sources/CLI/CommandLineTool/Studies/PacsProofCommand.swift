@@ -4,6 +4,7 @@ import ClusterClient
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 struct PacsProofCommand: ClusterCommand {

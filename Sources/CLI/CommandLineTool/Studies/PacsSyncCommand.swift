@@ -5,6 +5,7 @@ import ClusterClient
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 /// The PACS and the period of a comparison.

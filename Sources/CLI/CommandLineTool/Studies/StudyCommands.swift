@@ -3,6 +3,7 @@ import Base
 import ClusterClient
 import Enrollment
 import Messages
+import SiteMessages
 import Terminal
 
 struct StudyCommand: AsyncParsableCommand {

@@ -4,6 +4,7 @@ import ClusterClient
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 import Terminal
 
 struct StudySendCommand: ClusterCommand {

@@ -5,6 +5,7 @@ import Cases
 import ClusterClient
 import Messages
 import RPC
+import SitePolicy
 import Terminal
 
 struct AuditCommand: AsyncParsableCommand {
@@ -175,7 +176,7 @@ struct AuditShowCommand: ClusterCommand {
   static func line(of entry: AuditEntry) -> JSONObject {
     var line = JSONObject("entry", of: entry)
     line["method"] = .string(entry.action)
-    line["action"] = .string(entry.refused ? "refused" : entry.verb)
+    line["action"] = .string(entry.refused ? "refused" : entry.verb(in: actions))
     line["file_ids"] = line["files"]
     line["files"] = nil
     line["trace"] = line["trace_id"]
@@ -194,7 +195,8 @@ struct AuditShowCommand: ClusterCommand {
       let cells = [
         Units.time(milliseconds: entry.timeMilliseconds),
         name(entry.person.isEmpty ? entry.caller : entry.person),
-        (entry.alarm ? "ALARM: " : "") + (entry.refused ? "refused: " : "") + entry.verb,
+        (entry.alarm ? "ALARM: " : "") + (entry.refused ? "refused: " : "")
+          + entry.verb(in: actions),
         files.count > 1 ? "\(files.count) files" : files.first?.hex ?? "-",
         entry.outcome.lowercased().split(separator: "_").joined(separator: " "), name(entry.node),
         entry.purpose,
@@ -230,3 +232,5 @@ extension AuditCommand {
       }.map(\.name))
   }
 }
+
+private let actions = AuditSettings().forSite.actions

@@ -3,6 +3,7 @@ import Base
 import ClusterClient
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 struct WebCommand: AsyncParsableCommand {

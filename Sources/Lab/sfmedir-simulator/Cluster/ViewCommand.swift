@@ -3,6 +3,7 @@ import Base
 import ClusterClient
 import Messages
 import RPC
+import SiteMessages
 import Terminal
 
 /// Asks the user's daemon for a frame, as the web server does for a viewer.

@@ -12,9 +12,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "archive.pb-c.h"
 #include "audit.pb-c.h"
 #include "common.pb-c.h"
-#include "datasets.pb-c.h"
 #include "operations.pb-c.h"
-#include "retention.pb-c.h"
 #include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__PutObjectHeader Sfmedir__V1__PutObjectHeader;
@@ -55,6 +53,9 @@ typedef struct Sfmedir__V1__CodingCount Sfmedir__V1__CodingCount;
 typedef struct Sfmedir__V1__CountCodesReply Sfmedir__V1__CountCodesReply;
 typedef struct Sfmedir__V1__ListFilesRequest Sfmedir__V1__ListFilesRequest;
 typedef struct Sfmedir__V1__ListFilesReply Sfmedir__V1__ListFilesReply;
+typedef struct Sfmedir__V1__LeaderClock Sfmedir__V1__LeaderClock;
+typedef struct Sfmedir__V1__NameHolds Sfmedir__V1__NameHolds;
+typedef struct Sfmedir__V1__DatasetRowSelection Sfmedir__V1__DatasetRowSelection;
 
 
 /* --- enums --- */
@@ -1113,6 +1114,68 @@ struct  Sfmedir__V1__ListFilesReply
     , 0,NULL, 0 }
 
 
+/*
+ * What the leader knows about the time.
+ */
+struct  Sfmedir__V1__LeaderClock
+{
+  ProtobufCMessage base;
+  uint64_t date_milliseconds;
+  uint64_t running_milliseconds;
+  /*
+   * When the site's oldest object was stored; 0 if none is.
+   */
+  uint64_t first_stored_milliseconds;
+};
+#define SFMEDIR__V1__LEADER_CLOCK__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__leader_clock__descriptor) \
+    , 0, 0, 0 }
+
+
+/*
+ * The holds that cover files under a name.
+ */
+struct  Sfmedir__V1__NameHolds
+{
+  ProtobufCMessage base;
+  /*
+   * Empty for the holds against LookupRequest.erasure.
+   */
+  ProtobufCBinaryData name;
+  size_t n_hold_ids;
+  ProtobufCBinaryData *hold_ids;
+};
+#define SFMEDIR__V1__NAME_HOLDS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__name_holds__descriptor) \
+    , {0,NULL}, 0,NULL }
+
+
+/*
+ * A selection of the rows with the cases of data sets. Only one field is set.
+ */
+struct  Sfmedir__V1__DatasetRowSelection
+{
+  ProtobufCMessage base;
+  /*
+   * Selects up to 500 rows that follow this id in its set.
+   */
+  ProtobufCBinaryData after;
+  /*
+   * Selects at most 1000 rows by their ids.
+   */
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
+  /*
+   * Selects the rows of the series under at most 1000 ids.
+   */
+  size_t n_subjects;
+  ProtobufCBinaryData *subjects;
+};
+#define SFMEDIR__V1__DATASET_ROW_SELECTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dataset_row_selection__descriptor) \
+    , {0,NULL}, 0,NULL, 0,NULL }
+
+
 /* Sfmedir__V1__PutObjectHeader methods */
 void   sfmedir__v1__put_object_header__init
                      (Sfmedir__V1__PutObjectHeader         *message);
@@ -1227,6 +1290,15 @@ void   sfmedir__v1__list_files_request__init
 /* Sfmedir__V1__ListFilesReply methods */
 void   sfmedir__v1__list_files_reply__init
                      (Sfmedir__V1__ListFilesReply         *message);
+/* Sfmedir__V1__LeaderClock methods */
+void   sfmedir__v1__leader_clock__init
+                     (Sfmedir__V1__LeaderClock         *message);
+/* Sfmedir__V1__NameHolds methods */
+void   sfmedir__v1__name_holds__init
+                     (Sfmedir__V1__NameHolds         *message);
+/* Sfmedir__V1__DatasetRowSelection methods */
+void   sfmedir__v1__dataset_row_selection__init
+                     (Sfmedir__V1__DatasetRowSelection         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor;
@@ -1267,6 +1339,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__coding_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__count_codes_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_files_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_files_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__leader_clock__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__name_holds__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__dataset_row_selection__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor;
 
 PROTOBUF_C__END_DECLS

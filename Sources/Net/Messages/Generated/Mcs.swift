@@ -1005,6 +1005,70 @@ public struct ListFilesReply: WireMessage, Equatable {
   }
 }
 
+public struct LeaderClock: WireMessage, Equatable {
+  public var dateMilliseconds: UInt64 = 0
+  public var runningMilliseconds: UInt64 = 0
+  public var firstStoredMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    dateMilliseconds: UInt64 = 0, runningMilliseconds: UInt64 = 0,
+    firstStoredMilliseconds: UInt64 = 0
+  ) {
+    self.dateMilliseconds = dateMilliseconds
+    self.runningMilliseconds = runningMilliseconds
+    self.firstStoredMilliseconds = firstStoredMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LeaderClock>) { sfmedir__v1__leader_clock__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__LeaderClock, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&dateMilliseconds, &c.date_milliseconds)
+    try a.copy(&runningMilliseconds, &c.running_milliseconds)
+    try a.copy(&firstStoredMilliseconds, &c.first_stored_milliseconds)
+  }
+}
+
+public struct NameHolds: WireMessage, Equatable {
+  public var name: [UInt8] = []
+  public var holdIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    name: [UInt8] = [], holdIDs: [[UInt8]] = []
+  ) {
+    self.name = name
+    self.holdIDs = holdIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NameHolds>) { sfmedir__v1__name_holds__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__NameHolds, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&holdIDs, &c.hold_ids, &c.n_hold_ids)
+  }
+}
+
+public struct DatasetRowSelection: WireMessage, Equatable {
+  public var after: [UInt8] = []
+  public var ids: [[UInt8]] = []
+  public var subjects: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    after: [UInt8] = [], ids: [[UInt8]] = [], subjects: [[UInt8]] = []
+  ) {
+    self.after = after
+    self.ids = ids
+    self.subjects = subjects
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DatasetRowSelection>) { sfmedir__v1__dataset_row_selection__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DatasetRowSelection, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&after, &c.after)
+    try a.copy(&ids, &c.ids, &c.n_ids)
+    try a.copy(&subjects, &c.subjects, &c.n_subjects)
+  }
+}
+
 /// Methods of the service MasterCloud.
 public enum MasterCloudMethods {
   public static let putObject = Method<PutObjectHeader, PutObjectReply>(

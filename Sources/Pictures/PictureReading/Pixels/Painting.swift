@@ -2,6 +2,7 @@ import Base
 import Imaging
 import Messages
 import RPC
+import SiteMessages
 
 extension ReaderPool {
   /// Returns a copy of a pseudonymised DICOM, PNG or JPEG file in which each box has one colour

@@ -1,6 +1,7 @@
 import Base
 import Imaging
 import Messages
+import SiteMessages
 
 /// Looks for text and heads in the files of one series (docs/design/pixels.md). Confined processes
 /// of low priority do the work, outside the queues of uploads.

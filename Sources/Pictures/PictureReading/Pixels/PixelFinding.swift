@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// What the check of pixels has found in one file.
 public struct PixelFinding: Sendable, Equatable {

@@ -1,5 +1,6 @@
 import Imaging
 import Messages
+import SiteMessages
 
 /// The text in one layer of a frame.
 package struct FoundText {

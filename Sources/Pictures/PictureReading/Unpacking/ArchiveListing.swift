@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// Turns the entries that a reader reports into the files that an upload of the unpacked folder
 /// would find. No path is ever given to a file system.

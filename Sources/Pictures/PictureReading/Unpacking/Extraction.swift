@@ -2,6 +2,7 @@ import Base
 import Imaging
 import Messages
 import RPC
+import SiteMessages
 
 /// The daemon's side of unpacking one archive. It checks all that the reader sends, and blocks.
 struct Extraction {

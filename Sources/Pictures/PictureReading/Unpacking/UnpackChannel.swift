@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// A confined reader's connection to its daemon while it unpacks one archive or compressed file.
 package struct UnpackChannel {

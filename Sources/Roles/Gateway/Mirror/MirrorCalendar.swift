@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// What a mirror knows about each day, and how far its round has come. It has counts and dates, but
 /// nothing about patients.

@@ -3,6 +3,7 @@ import Enrollment
 import Messages
 import Monitoring
 import RPC
+import SiteMessages
 
 /// The gateway's comparisons with all its PACS: those that run by themselves, and those that people
 /// ask for.

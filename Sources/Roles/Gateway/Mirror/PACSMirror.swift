@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// Keeps the archive equal to one PACS (docs/design/mirror.md#rounds).
 ///

@@ -3,6 +3,7 @@ import Dicom
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// Compares a period object by object, as a person has asked.
 struct PeriodComparison: Sendable {

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// Runs the comparisons of `pacs sync` and `pacs proof`.
 ///

@@ -2,6 +2,7 @@ import Base
 import Glibc
 import Messages
 import Secrets
+import SiteMessages
 
 /// The keys of the spool's files (docs/formats/spool.md#keys).
 ///

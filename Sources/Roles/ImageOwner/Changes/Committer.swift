@@ -3,6 +3,7 @@ import ImagePipeline
 import Logging
 import Messages
 import RPC
+import SiteMessages
 
 /// Commits drafts for one command. Every change of stored data goes through this type, so removal
 /// budgets and alarms hold for all methods (docs/design/archive.md, section 4).

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Keeps the derived row of each series equal to what its visible files state

@@ -3,6 +3,7 @@ import ImagePipeline
 import Keys
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// A change in preparation: what was read from the leader, and the rows to write.

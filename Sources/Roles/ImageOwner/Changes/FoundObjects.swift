@@ -3,6 +3,7 @@ import ImagePipeline
 import Keys
 import Messages
 import RPC
+import SiteMessages
 
 /// The objects and files that the lookups of a draft have returned.
 struct FoundObjects {

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Answers a request to change labels, or to preview that.
 struct LabelCall {

@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Changes the labels of patients, studies, series and files (docs/formats/labels.md).

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Removes and restores files. A patient, a study or a series stands for its present files.
 struct Removal {

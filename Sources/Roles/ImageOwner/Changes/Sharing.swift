@@ -3,6 +3,7 @@ import ImagePipeline
 import Keys
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Moves series between collections. A series names its collection, and each of its objects that

@@ -5,6 +5,7 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Finds the patients, studies, series and files that people name, for all methods.

@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// A change of labels that has arrived before its study (docs/formats/rows.md#waiting-reports).

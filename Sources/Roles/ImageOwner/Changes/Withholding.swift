@@ -5,6 +5,7 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Records and ends the objections of patients (docs/design/patients.md#objections).

@@ -3,6 +3,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Describes the patients of an erasure for its order: their studies, the tokens of their aliases,

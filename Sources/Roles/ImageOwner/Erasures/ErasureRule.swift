@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Keeps the studies of erased patients out, also those that were never stored

@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Reads what former clusters of the site have kept out (docs/design/archive.md#another-cluster).

@@ -3,6 +3,7 @@ import ImagePipeline
 import Keys
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Lists what the site keeps out for an export, and stores it for an import

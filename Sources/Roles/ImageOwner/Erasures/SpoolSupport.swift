@@ -6,6 +6,7 @@ import ImagePipeline
 import Messages
 import RPC
 import Secrets
+import SiteMessages
 import SiteRules
 
 /// Answers a gateway about its spool: opens its keys, and says which instances officers have erased

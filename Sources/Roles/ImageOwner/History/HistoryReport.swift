@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Collects changes as entries of a history. Entries name series, because people do not know
 /// objects.

@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Reads as much of a site's history as a short table shows: the first changes of the latest
 /// commands.

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Takes back selected changes by committing their former values as new versions

@@ -3,6 +3,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 extension Backfill {

@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// A stored object with the history of its row.
 struct RewriteSource: Sendable {

@@ -2,6 +2,7 @@ import Base
 import Dicom
 import ImagePipeline
 import Messages
+import SiteMessages
 
 extension Draft {
   /// Returns what tells the pseudonym of arriving files from that of a stranger with the same

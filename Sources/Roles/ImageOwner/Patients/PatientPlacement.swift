@@ -4,6 +4,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Finds the patient of a study from what its arriving files state

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Reads and writes the rows of patients in a draft (docs/design/patients.md).

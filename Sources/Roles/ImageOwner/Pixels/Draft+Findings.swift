@@ -1,6 +1,7 @@
 import Base
 import ImagePipeline
 import Messages
+import SiteMessages
 import SiteRules
 
 /// The rows with the findings in pixels (docs/formats/rows.md#findings-in-pixels).

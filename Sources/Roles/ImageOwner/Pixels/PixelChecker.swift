@@ -4,6 +4,7 @@ import Logging
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 import SiteRules
 
 /// What looks at pixels for an owner.

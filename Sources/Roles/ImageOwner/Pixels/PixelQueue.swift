@@ -1,6 +1,7 @@
 import Base
 import ImagePipeline
 import Messages
+import SiteMessages
 import SiteRules
 
 /// The series that wait for the check of their pixels at this daemon, in the order of their need.

@@ -3,6 +3,7 @@ import ImagePipeline
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Asks the masters which series lack the check of their pixels, and fills the owner's backlog.

@@ -5,6 +5,7 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Places and releases legal holds (docs/design/retention.md#holds).

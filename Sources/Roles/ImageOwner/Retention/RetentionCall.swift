@@ -4,6 +4,7 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Answers `Retention` (docs/design/retention.md).

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Decides which diagnoses of a row of labels leave the site, and keeps the rows that list those

@@ -1,6 +1,7 @@
 import Base
 import ImagePipeline
 import Messages
+import SiteMessages
 import SiteRules
 
 /// The rows of decisions about pictures (docs/formats/rows.md#decisions-of-the-review).

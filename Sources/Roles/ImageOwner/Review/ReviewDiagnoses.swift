@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Finds the stored diagnoses that need an approval.

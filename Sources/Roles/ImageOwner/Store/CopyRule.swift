@@ -3,6 +3,7 @@ import DicomWeb
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Decides about arriving files of one series. It reads what `VersionRule` and the tombstones need

@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Stores files of one kind as an object, in one commit with all rows that they change.

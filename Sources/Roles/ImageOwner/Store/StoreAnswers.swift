@@ -4,6 +4,7 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Sends the answers of a `Store` stream from any task.
 final class StoreAnswers: Sendable {

@@ -6,6 +6,7 @@ import ImagePipeline
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 
 /// Answers `Store`: receives files, groups them into objects, and answers for each file
 /// (docs/design/archive.md, section 2).

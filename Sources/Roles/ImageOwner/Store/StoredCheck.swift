@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Tells senders which files are stored and intact.

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Compares studies that a PACS lists with the archive (docs/design/mirror.md).

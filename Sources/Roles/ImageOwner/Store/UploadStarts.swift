@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// Remembers when uploads have begun. An upload with several calls, or with a repeated one, has one
 /// command, and must not store what a person has removed since its first call.

@@ -1,6 +1,7 @@
 import Base
 import ImagePipeline
 import Messages
+import SiteMessages
 
 extension TombstoneLedger {
   /// Adds tombstones for the DICOM files that the draft removes, and lifts those of the files that

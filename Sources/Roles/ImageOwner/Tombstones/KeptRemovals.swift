@@ -1,6 +1,7 @@
 import Base
 import ImagePipeline
 import Messages
+import SiteMessages
 
 /// The tombstones that follow from removed copies which masters still keep. They stand in for the
 /// rows that level 1 cannot have, and that files without an instance UID never get.

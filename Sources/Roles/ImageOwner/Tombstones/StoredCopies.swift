@@ -4,6 +4,7 @@ import DicomWeb
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Reads stored DICOM files, also removed ones, to compare them with other copies.

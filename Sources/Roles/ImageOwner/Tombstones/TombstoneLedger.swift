@@ -1,6 +1,7 @@
 import Base
 import ImagePipeline
 import Messages
+import SiteMessages
 import SiteRules
 
 /// Reads and writes the tombstones of replaced and removed files in a draft

@@ -4,6 +4,7 @@ import ImagePipeline
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// Chooses the cases for a query. Every search goes through it, and then through ``ResultRelay``.
 struct CaseChoice {

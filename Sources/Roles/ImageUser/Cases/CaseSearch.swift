@@ -4,6 +4,7 @@ import ImagePipeline
 import Imaging
 import Messages
 import RPC
+import SiteMessages
 
 /// A query and the most similar cases, each of another patient.
 struct CaseSearch: Sendable {

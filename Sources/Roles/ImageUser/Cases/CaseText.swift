@@ -4,6 +4,7 @@ import Enrollment
 import ImagePipeline
 import Imaging
 import Messages
+import SiteMessages
 
 /// The texts of a summary picture.
 enum CaseText {

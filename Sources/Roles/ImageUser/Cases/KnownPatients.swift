@@ -1,6 +1,7 @@
 import Cases
 import Catalogue
 import Messages
+import SiteMessages
 import SiteRules
 
 /// The people whom a search must not list, or not again (docs/design/search.md#other-patients).

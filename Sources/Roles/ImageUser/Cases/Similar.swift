@@ -5,6 +5,7 @@ import ImagePipeline
 import Imaging
 import Messages
 import RPC
+import SiteMessages
 
 extension ImageUser {
   /// Answers a DICOM picture with a summary picture for the same study.

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Says whether the diagnoses of frozen cases may still leave the site. The review can withdraw an

@@ -3,6 +3,7 @@ import Cases
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import SiteRules
 
 /// Turns a selection into a version of a data set (docs/design/datasets.md#freezing).

@@ -3,6 +3,7 @@ import Catalogue
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Says whether frozen cases may still be given out, and whose they are now.

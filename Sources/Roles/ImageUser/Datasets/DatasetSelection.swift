@@ -5,6 +5,7 @@ import Dicom
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 import SiteRules
 
 /// Finds the series that a data set takes, with their files and labels of this moment.

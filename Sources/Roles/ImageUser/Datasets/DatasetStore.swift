@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// The rows of a site's data sets at the masters (docs/formats/rows.md#data-sets).

@@ -3,6 +3,7 @@ import Cases
 import Catalogue
 import Messages
 import Similarity
+import SiteMessages
 
 /// The groups of one search by the findings of reports: the nearest cases of each plausible
 /// finding, and of no finding (docs/design/findings.md#the-list).

@@ -4,6 +4,7 @@ import Catalogue
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Learns the findings of the site's reports in the background, and again when they change
 /// (docs/design/findings.md). No query waits for that.

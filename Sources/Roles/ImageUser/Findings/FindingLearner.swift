@@ -4,6 +4,7 @@ import Catalogue
 import ImagePipeline
 import Messages
 import Similarity
+import SiteMessages
 import Words
 
 /// One pass over the reports of an index, which fits a head for each kind of picture

@@ -3,6 +3,7 @@ import Cases
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 import Words
 
 /// The findings that a site's readers have saved. They are the value of one setting at the masters.

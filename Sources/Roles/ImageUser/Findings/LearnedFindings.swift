@@ -3,6 +3,7 @@ import Cases
 import Catalogue
 import Messages
 import Similarity
+import SiteMessages
 import Words
 
 /// All that a user's daemon has learned from the reports in its index. It exists only in memory.

@@ -1,6 +1,7 @@
 import Cases
 import Messages
 import Similarity
+import SiteMessages
 
 /// All findings of a site: those of the starter lists, of pooled heads, and of its readers. A saved
 /// finding takes the place of all others with its name, and applies to each kind of picture.

@@ -1,6 +1,7 @@
 import Base
 import Catalogue
 import Messages
+import SiteMessages
 
 /// Counts what the site has stored by month and modality (docs/design/retention.md#the-forecast).
 final class Growth: Sendable {

@@ -6,6 +6,7 @@ import Keys
 import Logging
 import Messages
 import RPC
+import SiteMessages
 import Words
 
 /// Keeps the descriptors and the catalogue up to date, from the masters' stream of changes.

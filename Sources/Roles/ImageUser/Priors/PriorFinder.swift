@@ -3,6 +3,7 @@ import Cases
 import Catalogue
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Finds the priors of series and their common levels in the catalogue, for one call. It asks the

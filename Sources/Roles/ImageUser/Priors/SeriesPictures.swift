@@ -1,6 +1,7 @@
 import Cases
 import Messages
 import Similarity
+import SiteMessages
 
 /// The described slices of a series, for comparing it with another series of its patient.
 struct SeriesPictures: Sendable {

@@ -3,6 +3,7 @@ import Cases
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// Collects the series of a listing, and ranks them by how likely their labels or files are wrong
 /// (docs/design/quality.md).

@@ -3,6 +3,7 @@ import Catalogue
 import Dicom
 import Messages
 import Similarity
+import SiteMessages
 import SiteRules
 
 extension QualityReview {

@@ -4,6 +4,7 @@ import Catalogue
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// What one call may see. All methods get their files through this type, which asks the gate with

@@ -1,6 +1,7 @@
 import Base
 import ImagePipeline
 import Messages
+import SiteMessages
 import SiteRules
 
 /// Opens files for a viewer, which asks for one frame at a time. It keeps the positions of the

@@ -4,6 +4,7 @@ import ImagePipeline
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 import SiteRules
 
 extension CaseFile {

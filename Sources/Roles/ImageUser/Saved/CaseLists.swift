@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// The lists of cases of a site's readers. Each is one row at the masters.
 struct CaseLists: Sendable {

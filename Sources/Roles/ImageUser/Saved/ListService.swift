@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Answers `GetLists` and `ChangeList`.
 struct ListService {

@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
 
 /// Answers `SyncSettings`. The values mean nothing to this daemon.
 final class SettingRows: Sendable {

@@ -4,6 +4,7 @@ import ImagePipeline
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// Fits a head for each label key and encoder of the index, and again when its labels change
 /// (docs/design/heads.md).

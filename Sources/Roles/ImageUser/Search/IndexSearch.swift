@@ -5,6 +5,7 @@ import ImagePipeline
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// Ranks the pictures of an index for one query (docs/design/search.md).
 struct IndexSearch: Sendable {

@@ -6,6 +6,7 @@ import ImagePipeline
 import Imaging
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// A query picture with what is known about it, from a file or from the store.

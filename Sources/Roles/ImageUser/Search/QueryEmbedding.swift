@@ -6,6 +6,7 @@ import Messages
 import PictureReading
 import RPC
 import Similarity
+import SiteMessages
 
 /// A query's picture as each encoder takes it. Only the encoders of its nearest cases run, and
 /// those are not known before the index has been asked.

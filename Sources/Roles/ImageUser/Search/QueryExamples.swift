@@ -4,6 +4,7 @@ import ImagePipeline
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// The pictures that a reader has liked or rejected. It omits those that the call may not see.
 struct QueryExamples: Sendable {

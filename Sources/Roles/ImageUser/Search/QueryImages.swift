@@ -6,6 +6,7 @@ import Messages
 import PictureReading
 import RPC
 import Similarity
+import SiteMessages
 
 extension ImageUser {
   typealias QueryCall = ServerCall<QueryImagesHeader, QueryReply>

@@ -6,6 +6,7 @@ import Keys
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// Stored pictures in the order of their similarity to a query, with a summary of the search.
 struct Ranking: Sendable {

@@ -5,6 +5,7 @@ import ImagePipeline
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// Orders pictures by a region of the query: first the findings that people have marked, then the
 /// best parts of the pictures that are nearest as a whole.

@@ -6,6 +6,7 @@ import Messages
 import PictureReading
 import RPC
 import Similarity
+import SiteMessages
 
 /// Sends the ranked files in order. While one batch is decrypted and sent, the next is fetched.
 struct ResultRelay: Sendable {

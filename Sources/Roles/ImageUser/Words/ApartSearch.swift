@@ -2,6 +2,7 @@ import Base
 import Cases
 import Catalogue
 import Messages
+import SiteMessages
 import Words
 
 /// The series that a search by words lists below its matches (docs/use/search.md#listed-apart).

@@ -5,6 +5,7 @@ import FoundationEssentials
 import HTTP
 import Messages
 import RPC
+import SiteMessages
 
 /// The routes that list and describe cases. A case is a series, and an id of any level leads to
 /// one.

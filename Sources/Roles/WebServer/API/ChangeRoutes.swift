@@ -2,6 +2,7 @@ import Base
 import HTTP
 import Messages
 import SiteClient
+import SiteMessages
 
 /// The routes for removal, history and undo. The owner applies the rules and the budget for
 /// removals.

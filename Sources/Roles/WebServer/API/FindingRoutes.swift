@@ -3,6 +3,7 @@ import Cases
 import HTTP
 import Messages
 import SiteClient
+import SiteMessages
 
 /// The routes for the findings that the search learns from reports.
 struct FindingRoutes {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The HTTP header `Frame`, which describes a picture or its values (docs/reference/pictures.md).
 enum FrameHeader {

@@ -4,6 +4,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The route with the answers of `sfmedir status`, as far as the site's daemons know them. It
 /// changes nothing.

@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// The fields of an object in a request. Each getter throws a problem that names the field.
 struct JSONFields {

@@ -4,6 +4,7 @@ import Dicom
 import Enrollment
 import HTTP
 import Messages
+import SiteMessages
 
 /// The route that changes labels.
 struct LabelRoutes {

@@ -3,6 +3,7 @@ import Cases
 import HTTP
 import Messages
 import RPC
+import SiteMessages
 
 /// The routes for lists of cases, which the user's daemon keeps.
 struct ListRoutes {

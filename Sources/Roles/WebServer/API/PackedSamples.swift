@@ -4,6 +4,7 @@ import DicomWeb
 import HTTP
 import Messages
 import RPC
+import SiteMessages
 
 /// Sends the samples of a frame compressed, in a form that a browser unpacks quickly
 /// (docs/design/web.md#compressed-slices).

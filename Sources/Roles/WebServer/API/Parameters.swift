@@ -3,6 +3,7 @@ import Cases
 import HTTPClient
 import Messages
 import RPC
+import SiteMessages
 
 /// The query of a URL.
 struct Parameters: Sendable {

@@ -5,6 +5,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The routes for previews, pixel values and original files. Their bytes pass through in pieces,
 /// except those of ``PackedSamples``.

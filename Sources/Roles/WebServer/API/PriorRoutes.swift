@@ -3,6 +3,7 @@ import Cases
 import HTTP
 import Messages
 import SiteClient
+import SiteMessages
 
 /// The route that puts a case beside its priors.
 struct PriorRoutes {

@@ -4,6 +4,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The route that ranks series by how likely their labels or files are wrong.
 struct QualityRoutes {

@@ -3,6 +3,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// A request of a person who is logged in.
 final class RequestContext: Sendable {

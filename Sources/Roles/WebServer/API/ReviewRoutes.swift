@@ -3,6 +3,7 @@ import Cases
 import HTTP
 import Messages
 import SiteClient
+import SiteMessages
 
 /// The routes that show what is painted out or held back, and decide about it.
 struct ReviewRoutes {

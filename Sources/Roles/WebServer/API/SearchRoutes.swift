@@ -5,6 +5,7 @@ import FoundationEssentials
 import HTTP
 import Messages
 import SiteClient
+import SiteMessages
 
 /// Searches for similar cases.
 struct SearchRoutes: Sendable {

@@ -4,6 +4,7 @@ import Enrollment
 import HTTP
 import Messages
 import SiteClient
+import SiteMessages
 
 /// Collects the outcomes of the files of one upload.
 struct UploadAnswer {

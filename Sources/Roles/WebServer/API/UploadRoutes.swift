@@ -4,6 +4,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// Passes files on to the owner.
 struct UploadRoutes {

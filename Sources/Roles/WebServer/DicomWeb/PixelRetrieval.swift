@@ -5,6 +5,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// WADO-RS for frames (PS3.18, section 10.4.1.1.6).
 struct PixelRetrieval {

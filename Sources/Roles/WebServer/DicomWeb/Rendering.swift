@@ -4,6 +4,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// WADO-RS for pictures that a browser can show (PS3.18, section 8.3.5).
 struct Rendering {

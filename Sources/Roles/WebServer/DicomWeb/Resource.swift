@@ -3,6 +3,7 @@ import Enrollment
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The study, series or instance that a path names.
 struct Resource: Sendable {

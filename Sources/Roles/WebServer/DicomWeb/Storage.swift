@@ -7,6 +7,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// An upload by STOW-RS (PS3.18, section 10.5). Each object is stored when it has arrived whole.
 struct Storage {

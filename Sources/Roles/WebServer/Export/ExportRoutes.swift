@@ -3,6 +3,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The routes that export cases as a ZIP file, directly or by a link that works once.
 struct ExportRoutes {

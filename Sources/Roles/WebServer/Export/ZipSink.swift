@@ -4,6 +4,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// Writes an export as a ZIP file into the body of an answer.
 struct ZipSink: ExportSink {

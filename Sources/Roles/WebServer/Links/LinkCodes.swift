@@ -2,6 +2,7 @@ import Base
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// Checks the codes of study links, and bounds wrong ones for the whole site
 /// (docs/design/handover.md#guessed-codes).

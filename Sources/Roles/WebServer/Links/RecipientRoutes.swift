@@ -4,6 +4,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The only routes that a study link opens (docs/design/handover.md#links).
 ///

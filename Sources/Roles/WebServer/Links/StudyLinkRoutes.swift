@@ -4,6 +4,7 @@ import HTTP
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The routes with which a reader makes, lists and revokes links to studies.
 struct StudyLinkRoutes {

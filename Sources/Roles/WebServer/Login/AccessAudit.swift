@@ -2,6 +2,7 @@ import Base
 import HTTP
 import Messages
 import RPC
+import SiteMessages
 
 /// Records the addresses of clients, and the refusals that reach no daemon.
 ///

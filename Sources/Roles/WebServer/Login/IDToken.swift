@@ -3,6 +3,7 @@ import CJose
 import FoundationEssentials
 import Messages
 import RPC
+import SiteMessages
 
 /// The verified claims of an ID token (OpenID Connect Core 1.0, 3.1.3.7).
 struct IDToken {

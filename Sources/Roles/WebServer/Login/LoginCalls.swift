@@ -3,6 +3,7 @@ import Enrollment
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// The RPC methods of the web server.
 struct LoginCalls {

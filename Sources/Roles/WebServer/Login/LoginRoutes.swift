@@ -4,6 +4,7 @@ import FoundationEssentials
 import HTTP
 import Messages
 import RPC
+import SiteMessages
 
 /// Starts, finds and ends the sessions of browsers.
 ///

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// Keeps links, sessions and revocations over restarts. Caches the site's tokens and provider.
 final class LoginStore: Sendable {

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// The links, sessions and tokens of a server.
 ///

@@ -3,6 +3,7 @@ import FoundationEssentials
 import HTTPClient
 import Messages
 import RPC
+import SiteMessages
 
 /// The client's side of OpenID Connect: the code flow with PKCE (RFC 7636).
 ///

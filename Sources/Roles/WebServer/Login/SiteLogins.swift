@@ -3,6 +3,7 @@ import Cases
 import Messages
 import RPC
 import SiteClient
+import SiteMessages
 
 /// Keeps tokens, the provider and revocations in the settings of the site, so that all its web
 /// servers have them. The ``LoginStore`` is their cache (docs/design/web.md#logins).

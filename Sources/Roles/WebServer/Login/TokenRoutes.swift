@@ -2,6 +2,7 @@ import Base
 import HTTP
 import Messages
 import RPC
+import SiteMessages
 
 /// The routes for the tokens that a person makes for scripts.
 struct TokenRoutes {

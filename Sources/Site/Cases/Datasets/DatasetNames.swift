@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 extension DatasetSplit {
   /// The parts in the order of `Dataset.shares`.

@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// A DICOM attribute by which people filter series (docs/design/catalogue.md#attributes).
 ///

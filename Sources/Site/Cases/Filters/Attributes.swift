@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 /// The searchable attributes. To add one, append it to ``all`` (CONTRIBUTING.md).
 extension Attribute {

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 extension SeriesFilter {
   /// Checks that a user's daemon has applied the attributes and the verdicts. An older daemon drops

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// One of the filters that select series (docs/reference/filters.md). The command line makes its
 /// options from ``all``, and the HTTP API its parameters.

@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 /// The kind of a picture as its attributes state it, such as "chest X-ray". Each kind has its own
 /// head of findings (docs/design/findings.md).

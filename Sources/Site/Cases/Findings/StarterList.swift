@@ -2,6 +2,7 @@ import Base
 import CFindings
 import Messages
 import RPC
+import SiteMessages
 import Words
 
 /// The built-in findings of one kind of picture. Sources/Site/CFindings/starter.txt has the data.

@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 import Tables
 
 /// The labels to set on one patient, study, series or file, and the line from which they were read.

@@ -1,6 +1,7 @@
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 import Tables
 
 /// The label keys that have a meaning, and the limits of labels (docs/formats/labels.md).

@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// The label `report` (docs/formats/labels.md#reports).
 extension Label {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The people and studies that the ids of an erasure stand for. It has names, so it is only shown,
 /// and never stored.

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// A question that waits for staff: whether two patients are one person, or one patient is two.
 package struct OpenDoubt: Sendable {

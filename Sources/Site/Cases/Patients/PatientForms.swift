@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 extension PatientAlias {
   /// Creates the alias that a file states. Its summary has no issuer.

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SiteMessages
 
 /// What a typed name stands for: one patient, and perhaps some of that patient's studies.
 package struct NamedPatient: Sendable {

@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 import Words
 
 /// What a file or a report says about its patient (docs/design/patients.md#comparing-values). A

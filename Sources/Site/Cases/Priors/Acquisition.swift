@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// How a series was acquired, as far as that decides whether two series can be compared
 /// (docs/design/priors.md#the-choice). An aspect that nothing states has no value.

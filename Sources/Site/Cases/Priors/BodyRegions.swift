@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// The regions of the body that a series shows, by its descriptions
 /// (docs/design/priors.md#the-choice).

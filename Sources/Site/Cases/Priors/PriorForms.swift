@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 extension PriorChoice {
   /// Adds the priors to the JSON of their series, or else why it has none.

@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// The distance of a slice from the patient's origin, in a direction that does not depend on how
 /// the patient lay or how the scanner has numbered the slices (docs/design/priors.md#levels).

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// The JSON forms of the review, which the command line and the HTTP API share.
 extension ReviewBox {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 /// A value of the review that has one name at all doors (docs/use/review.md).
 package protocol ReviewTerm: Equatable {

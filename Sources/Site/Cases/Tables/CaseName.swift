@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// A patient, study, series or file as a person has named it.
 package enum CaseName: Hashable, Sendable {

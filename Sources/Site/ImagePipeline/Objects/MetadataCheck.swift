@@ -1,6 +1,7 @@
 import Cases
 import ImageCipher
 import Messages
+import SiteMessages
 
 extension FileMetadata {
   /// Throws if the metadata are invalid, as a dishonest owner could have sealed them.

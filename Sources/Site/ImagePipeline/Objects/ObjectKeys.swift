@@ -1,6 +1,7 @@
 import Base
 import ImageCipher
 import Messages
+import SiteMessages
 
 /// The two keys of an object: one for its own site, and one that other sites may get
 /// (docs/formats/object.md#keys).

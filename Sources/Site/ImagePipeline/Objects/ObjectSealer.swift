@@ -5,6 +5,7 @@ import Keys
 import Messages
 import PictureReading
 import Similarity
+import SiteMessages
 import SiteRules
 
 /// Encrypts files of one series as an object (docs/formats/object.md).

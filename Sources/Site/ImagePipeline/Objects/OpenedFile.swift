@@ -4,6 +4,7 @@ import ImageCipher
 import Imaging
 import Messages
 import RPC
+import SiteMessages
 
 /// A stored file whose metadata have been decrypted and verified, and whose content can now be
 /// read. ``CaseView/open(_:)`` creates it.

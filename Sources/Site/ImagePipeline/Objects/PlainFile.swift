@@ -5,6 +5,7 @@ import ImageCipher
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 
 /// A decrypted file.
 public enum PlainFile: Sendable {

@@ -6,6 +6,7 @@ import Imaging
 import Messages
 import PictureReading
 import Similarity
+import SiteMessages
 import SiteRules
 
 /// An uploaded file that is ready for encryption. It is split into the part that other sites may

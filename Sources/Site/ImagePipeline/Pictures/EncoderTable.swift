@@ -3,6 +3,7 @@ import ImageEncoder
 import Messages
 import RPC
 import Similarity
+import SiteMessages
 
 /// The encoders of a daemon: the default one, those of single modalities, and former ones whose
 /// embeddings searches still compare (docs/operate/change-the-model.md).

@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// Chooses the slices of stored files that get a descriptor or an embedding
 /// (docs/design/geometry.md).

@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// The files that an owner has just stored, in memory until its background jobs have looked at
 /// them. A job fetches a file from the masters only if it is not here.

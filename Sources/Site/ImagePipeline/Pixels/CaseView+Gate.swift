@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 import SiteRules
 
 /// The questions to the gate about the files of a record (docs/design/site.md#the-gate).

@@ -3,6 +3,7 @@ import Keys
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Gets the findings of a series for a daemon that has one of its records.

@@ -4,6 +4,7 @@ import Keys
 import Messages
 import PictureReading
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Has the confined reader look at the pixels of stored files of the own site.

@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Keys
 import Messages
+import SiteMessages
 import SiteRules
 
 /// A decrypted object record, joined with its rows. This is the one place that says what the

@@ -2,6 +2,7 @@ import Base
 import Cases
 import Keys
 import Messages
+import SiteMessages
 import SiteRules
 
 /// The rows of a record, verified along the chain from its object to its patient.

@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 import SiteRules
 
 /// The ids and tokens of patients' rows (docs/formats/ids.md#patients).

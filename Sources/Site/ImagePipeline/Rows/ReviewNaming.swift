@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// The ids of the subjects of a review that are no files (docs/formats/ids.md#tokens).
 extension SiteNaming {

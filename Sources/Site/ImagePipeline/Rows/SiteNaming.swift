@@ -5,6 +5,7 @@ import ImageCipher
 import Keys
 import Messages
 import RPC
+import SiteMessages
 import SiteRules
 
 /// Derives the ids of a site's data, and the tokens: keyed hashes by which masters find values

@@ -1,6 +1,7 @@
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// The reports of a study that its recipient gets: its own, without drafts.
 ///

@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Messages
 import RPC
+import SiteMessages
 
 /// An export that is one ZIP file with pages for a browser. It is complete, or it fails.
 package protocol BrowsableExport: Sendable {

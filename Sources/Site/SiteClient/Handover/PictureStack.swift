@@ -1,5 +1,6 @@
 import Cases
 import Messages
+import SiteMessages
 
 /// The pictures of a series as a figure, through which sheet.js lets a reader step.
 struct PictureStack {

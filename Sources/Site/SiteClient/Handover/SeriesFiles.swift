@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// A series with some of its files, in anatomical order.
 package struct SeriesFiles: Sendable {

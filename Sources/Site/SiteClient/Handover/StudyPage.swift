@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// The page on which a patient or a colleague sees studies: the index of media, and what a link
 /// opens. It has pictures and reports, and no labels.

@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// A list as pages that need no server. Everything on them has passed the gate for research
 /// (docs/design/handover.md#teaching-pages).

@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// Imports the rows of files of labels, either all or none (docs/formats/labels.md#import).
 ///

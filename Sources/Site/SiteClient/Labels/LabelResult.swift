@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// What the labels of one ``LabelAssignment`` have changed, or would change.
 package struct LabelResult: Sendable {

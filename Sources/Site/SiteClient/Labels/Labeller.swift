@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// Sets the labels of many ``LabelAssignment`` values through the owner's daemon, with few calls.
 package struct Labeller: Sendable {

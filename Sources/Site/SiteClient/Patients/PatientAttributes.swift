@@ -2,6 +2,7 @@ import Cases
 import Dicom
 import DicomWeb
 import Messages
+import SiteMessages
 
 extension DataSet {
   /// Lets the attributes of a search result name the study's person, who need not be the one that

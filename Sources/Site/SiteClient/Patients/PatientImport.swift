@@ -3,6 +3,7 @@ import Cases
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 
 /// Splits, moves and merges imported studies until they have the patients of a ``PatientTable``.
 /// It asks for nothing but declared differences if the upload has placed all studies right.

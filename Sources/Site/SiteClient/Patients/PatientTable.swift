@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// The table of a site's export that says which studies are of one person, and which people staff
 /// have declared to be different (docs/formats/export.md#patients).

@@ -3,6 +3,7 @@ import Cases
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 
 /// Refusing a name that may mean several people.
 extension Patients {

@@ -3,6 +3,7 @@ import Cases
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 
 /// Finds the patients whom people name, and decides who is who (docs/use/patients.md).
 package struct Patients: Sendable {

@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// Adds up the cases of a data set to its card (docs/use/datasets.md#the-card).
 package struct DatasetTally: Sendable {

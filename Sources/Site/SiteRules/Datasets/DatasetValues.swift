@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// The row of a data set's version (docs/formats/rows.md#data-sets).
 extension Dataset: TypedValue {

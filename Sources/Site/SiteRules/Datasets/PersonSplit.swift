@@ -1,5 +1,6 @@
 import Cases
 import Messages
+import SiteMessages
 
 /// Divides people into the parts of a data set (docs/design/datasets.md#the-split).
 package struct PersonSplit: Sendable {

@@ -1,6 +1,7 @@
 import Cases
 import Dicom
 import Messages
+import SiteMessages
 
 /// What ``PriorRule`` needs to know about a series.
 package struct ComparedSeries: Sendable {

@@ -1,5 +1,6 @@
 import Cases
 import Messages
+import SiteMessages
 
 /// Chooses the earlier series that a reader compares a series with (docs/design/priors.md). Lists,
 /// the cache and the gateway all get their priors from here.

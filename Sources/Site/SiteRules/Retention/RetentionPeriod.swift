@@ -2,6 +2,7 @@ import Base
 import Cases
 import Dicom
 import Messages
+import SiteMessages
 
 /// Says how long the rules keep one study (docs/design/retention.md#periods).
 ///

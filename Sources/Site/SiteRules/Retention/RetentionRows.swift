@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 extension LegalHold: TypedValue {
   public static let rowType = RowType(

@@ -1,4 +1,5 @@
 import Messages
+import SiteMessages
 
 /// What people have decided about one picture, its series and its device
 /// (docs/design/review.md#decisions).

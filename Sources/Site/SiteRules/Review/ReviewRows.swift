@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 extension ReviewDecision: TypedValue {
   public static let rowType = RowType(10, of: Self.self, history: .undoable)

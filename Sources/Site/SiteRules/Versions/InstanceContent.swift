@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import Messages
+import SiteMessages
 
 /// The attributes of a DICOM instance, in a form that is the same for all its encodings
 /// (docs/formats/rows.md#tombstones-of-versions). Tombstones keep digests of this form.

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 
 extension Tombstones: TypedValue {
   /// An undo changes which files are visible, and the tombstones follow from that. So they need no

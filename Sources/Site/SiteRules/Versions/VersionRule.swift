@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 /// Decides how two files with one SOP Instance UID are related (docs/design/studies.md).
 public enum VersionRule {

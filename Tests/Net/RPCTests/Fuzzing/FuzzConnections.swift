@@ -1,6 +1,7 @@
 import Base
 import Logging
 import Messages
+import SiteMessages
 
 @testable import RPC
 

@@ -2,6 +2,7 @@ import Base
 import CWire
 import LearningMessages
 import Messages
+import SiteMessages
 
 @testable import RPC
 
@@ -180,7 +181,9 @@ final class FuzzProgram {
   }
 
   /// All messages of Protos/.
-  static let messageTypes = (registeredMessageTypes + registeredLearningMessageTypes).compactMap {
-    $0 as? any (WireMessage & Equatable).Type
-  }
+  static let messageTypes =
+    (registeredMessageTypes + registeredSiteMessageTypes + registeredLearningMessageTypes)
+    .compactMap {
+      $0 as? any (WireMessage & Equatable).Type
+    }
 }

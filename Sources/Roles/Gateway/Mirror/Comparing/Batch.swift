@@ -2,6 +2,7 @@ import Base
 import Cases
 import Messages
 import RPC
+import SiteMessages
 
 /// Compares some studies object by object over one association, and fetches what they lack.
 struct Batch: Sendable {

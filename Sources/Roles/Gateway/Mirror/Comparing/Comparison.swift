@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import Messages
 import SiteClient
+import SiteMessages
 
 /// Compares a PACS with the archive. The mirror, `pacs sync` and `pacs proof` share it
 /// (docs/design/mirror.md).

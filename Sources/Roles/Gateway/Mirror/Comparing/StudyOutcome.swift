@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 /// Objects of one series that are not in the archive as the PACS lists them, and why.
 struct Difference: Sendable {

@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteMessages
 
 /// One study during its comparison: what the PACS lists, what the archive has, and what was tried.
 struct StudyWork: Sendable {

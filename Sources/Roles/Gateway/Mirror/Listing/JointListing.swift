@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 /// Lists the objects of several small studies with two questions. Orthanc reads its whole index for
 /// each question, so questions for single series make a migration quadratic.

@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 
 /// A study as a PACS lists it.
 struct PACSStudy: Sendable {

@@ -1,6 +1,7 @@
 import Dicom
 import DicomNetwork
 import Messages
+import SiteMessages
 
 /// The series and instances that a PACS lists for one study (docs/design/mirror.md).
 struct StudyContents: Sendable {

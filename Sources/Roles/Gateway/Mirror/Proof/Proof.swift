@@ -4,6 +4,7 @@ import Dicom
 import Enrollment
 import Messages
 import RPC
+import SiteMessages
 
 /// The statement of `pacs proof`, while its comparison runs (docs/formats/proof.md).
 struct Proof: Sendable {

@@ -15,8 +15,6 @@ typedef struct Sfmedir__V1__HoldExport Sfmedir__V1__HoldExport;
 typedef struct Sfmedir__V1__CarriedHold Sfmedir__V1__CarriedHold;
 typedef struct Sfmedir__V1__RetentionRule Sfmedir__V1__RetentionRule;
 typedef struct Sfmedir__V1__DateAnchor Sfmedir__V1__DateAnchor;
-typedef struct Sfmedir__V1__LeaderClock Sfmedir__V1__LeaderClock;
-typedef struct Sfmedir__V1__NameHolds Sfmedir__V1__NameHolds;
 typedef struct Sfmedir__V1__StudyRetention Sfmedir__V1__StudyRetention;
 typedef struct Sfmedir__V1__RetentionCount Sfmedir__V1__RetentionCount;
 typedef struct Sfmedir__V1__MonthGrowth Sfmedir__V1__MonthGrowth;
@@ -175,42 +173,6 @@ struct  Sfmedir__V1__DateAnchor
 
 
 /*
- * What the leader knows about the time.
- */
-struct  Sfmedir__V1__LeaderClock
-{
-  ProtobufCMessage base;
-  uint64_t date_milliseconds;
-  uint64_t running_milliseconds;
-  /*
-   * When the site's oldest object was stored; 0 if none is.
-   */
-  uint64_t first_stored_milliseconds;
-};
-#define SFMEDIR__V1__LEADER_CLOCK__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__leader_clock__descriptor) \
-    , 0, 0, 0 }
-
-
-/*
- * The holds that cover files under a name.
- */
-struct  Sfmedir__V1__NameHolds
-{
-  ProtobufCMessage base;
-  /*
-   * Empty for the holds against LookupRequest.erasure.
-   */
-  ProtobufCBinaryData name;
-  size_t n_hold_ids;
-  ProtobufCBinaryData *hold_ids;
-};
-#define SFMEDIR__V1__NAME_HOLDS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__name_holds__descriptor) \
-    , {0,NULL}, 0,NULL }
-
-
-/*
  * What the rules say about one study. Dates are YYYY-MM-DD, or empty.
  */
 struct  Sfmedir__V1__StudyRetention
@@ -332,12 +294,6 @@ void   sfmedir__v1__retention_rule__init
 /* Sfmedir__V1__DateAnchor methods */
 void   sfmedir__v1__date_anchor__init
                      (Sfmedir__V1__DateAnchor         *message);
-/* Sfmedir__V1__LeaderClock methods */
-void   sfmedir__v1__leader_clock__init
-                     (Sfmedir__V1__LeaderClock         *message);
-/* Sfmedir__V1__NameHolds methods */
-void   sfmedir__v1__name_holds__init
-                     (Sfmedir__V1__NameHolds         *message);
 /* Sfmedir__V1__StudyRetention methods */
 void   sfmedir__v1__study_retention__init
                      (Sfmedir__V1__StudyRetention         *message);
@@ -358,8 +314,6 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__hold_export__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__carried_hold__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__retention_rule__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__date_anchor__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__leader_clock__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__name_holds__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__study_retention__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__retention_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__month_growth__descriptor;

@@ -73,12 +73,6 @@ void   sfmedir__v1__datasets_reply__init
   static const Sfmedir__V1__DatasetsReply init_value = SFMEDIR__V1__DATASETS_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__dataset_row_selection__init
-                     (Sfmedir__V1__DatasetRowSelection         *message)
-{
-  static const Sfmedir__V1__DatasetRowSelection init_value = SFMEDIR__V1__DATASET_ROW_SELECTION__INIT;
-  *message = init_value;
-}
 static const ProtobufCFieldDescriptor sfmedir__v1__dataset_omission__field_descriptors[2] =
 {
   {
@@ -1340,70 +1334,6 @@ const ProtobufCMessageDescriptor sfmedir__v1__datasets_reply__descriptor =
   sfmedir__v1__datasets_reply__field_indices_by_name,
   1,  sfmedir__v1__datasets_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__datasets_reply__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__dataset_row_selection__field_descriptors[3] =
-{
-  {
-    "after",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DatasetRowSelection, after),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "ids",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__DatasetRowSelection, n_ids),
-    offsetof(Sfmedir__V1__DatasetRowSelection, ids),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "subjects",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__DatasetRowSelection, n_subjects),
-    offsetof(Sfmedir__V1__DatasetRowSelection, subjects),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__dataset_row_selection__field_indices_by_name[] = {
-  0,   /* field[0] = after */
-  1,   /* field[1] = ids */
-  2,   /* field[2] = subjects */
-};
-static const ProtobufCIntRange sfmedir__v1__dataset_row_selection__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__dataset_row_selection__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DatasetRowSelection",
-  "DatasetRowSelection",
-  "Sfmedir__V1__DatasetRowSelection",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__DatasetRowSelection),
-  3,
-  sfmedir__v1__dataset_row_selection__field_descriptors,
-  sfmedir__v1__dataset_row_selection__field_indices_by_name,
-  1,  sfmedir__v1__dataset_row_selection__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__dataset_row_selection__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__dataset_split__enum_values_by_number[4] =

@@ -1,5 +1,6 @@
 import Messages
 import RPC
+import SiteMessages
 
 extension ItemFailure {
   public init(_ error: any Error) {

@@ -13,6 +13,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 #include "findings.pb-c.h"
 #include "gate.pb-c.h"
+#include "mcs.pb-c.h"
 #include "patients.pb-c.h"
 #include "retention.pb-c.h"
 #include "review.pb-c.h"
@@ -70,6 +71,7 @@ typedef struct Sfmedir__V1__ListEntriesRequest Sfmedir__V1__ListEntriesRequest;
 typedef struct Sfmedir__V1__FileEntry Sfmedir__V1__FileEntry;
 typedef struct Sfmedir__V1__ListEntriesReply Sfmedir__V1__ListEntriesReply;
 typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
+typedef struct Sfmedir__V1__JobStatus Sfmedir__V1__JobStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
 typedef struct Sfmedir__V1__EncoderStatus Sfmedir__V1__EncoderStatus;
 typedef struct Sfmedir__V1__TrainingQuestion Sfmedir__V1__TrainingQuestion;
@@ -1857,6 +1859,40 @@ struct  Sfmedir__V1__HeadStatus
 
 
 /*
+ * The state of one kind of pending work in a daemon's queue.
+ */
+struct  Sfmedir__V1__JobStatus
+{
+  ProtobufCMessage base;
+  char *name;
+  /*
+   * The number of items that are known to wait.
+   */
+  uint64_t waiting;
+  /*
+   * The number of items that this daemon has finished since its start.
+   */
+  uint64_t done;
+  /*
+   * The number of items that have failed, and wait for a retry.
+   */
+  uint64_t failing;
+  protobuf_c_boolean running;
+  /*
+   * The latest error, or empty.
+   */
+  char *problem;
+  /*
+   * Whether another daemon of the site runs the job.
+   */
+  protobuf_c_boolean elsewhere;
+};
+#define SFMEDIR__V1__JOB_STATUS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__job_status__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
  * The state of an owner's or a user's daemon.
  */
 struct  Sfmedir__V1__NodeStatusReply
@@ -1943,10 +1979,12 @@ struct  Sfmedir__V1__NodeStatusReply
    */
   size_t n_further_encoders;
   Sfmedir__V1__EncoderStatus **further_encoders;
+  size_t n_jobs;
+  Sfmedir__V1__JobStatus **jobs;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -2372,6 +2410,9 @@ void   sfmedir__v1__list_entries_reply__init
 /* Sfmedir__V1__HeadStatus methods */
 void   sfmedir__v1__head_status__init
                      (Sfmedir__V1__HeadStatus         *message);
+/* Sfmedir__V1__JobStatus methods */
+void   sfmedir__v1__job_status__init
+                     (Sfmedir__V1__JobStatus         *message);
 /* Sfmedir__V1__NodeStatusReply methods */
 void   sfmedir__v1__node_status_reply__init
                      (Sfmedir__V1__NodeStatusReply         *message);
@@ -2453,6 +2494,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__job_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__encoder_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor;

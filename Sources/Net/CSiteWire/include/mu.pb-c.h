@@ -522,6 +522,10 @@ struct  Sfmedir__V1__ListSeriesRequest
    */
   uint64_t maximum_age_milliseconds;
   /*
+   * The `next_cursor` of the previous page; empty for the first. Each daemon of the site takes it.
+   */
+  ProtobufCBinaryData cursor;
+  /*
    * The `next` of the previous page; 0 for the first page.
    */
   uint64_t after;
@@ -578,7 +582,7 @@ struct  Sfmedir__V1__ListSeriesRequest
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0, 0, {0,NULL}, NULL }
+    , NULL, 0, 0, 0, {0,NULL}, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0, 0, {0,NULL}, NULL }
 
 
 /*
@@ -760,6 +764,10 @@ struct  Sfmedir__V1__ListSeriesReply
    */
   uint64_t next;
   /*
+   * The cursor of the next page, if the limit has cut the list. Only in the last message.
+   */
+  ProtobufCBinaryData next_cursor;
+  /*
    * The answer to `with_counts`; only in the last message.
    */
   Sfmedir__V1__FilterCounts *counts;
@@ -813,7 +821,7 @@ struct  Sfmedir__V1__ListSeriesReply
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, NULL }
+    , 0,NULL, 0, {0,NULL}, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, NULL }
 
 
 /*

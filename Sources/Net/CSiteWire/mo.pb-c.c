@@ -313,6 +313,12 @@ void   sfmedir__v1__head_status__init
   static const Sfmedir__V1__HeadStatus init_value = SFMEDIR__V1__HEAD_STATUS__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__job_status__init
+                     (Sfmedir__V1__JobStatus         *message)
+{
+  static const Sfmedir__V1__JobStatus init_value = SFMEDIR__V1__JOB_STATUS__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__node_status_reply__init
                      (Sfmedir__V1__NodeStatusReply         *message)
 {
@@ -5800,7 +5806,123 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[25] =
+static const ProtobufCFieldDescriptor sfmedir__v1__job_status__field_descriptors[7] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JobStatus, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waiting",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JobStatus, waiting),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "done",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JobStatus, done),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "failing",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JobStatus, failing),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "running",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JobStatus, running),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "problem",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JobStatus, problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "elsewhere",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JobStatus, elsewhere),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__job_status__field_indices_by_name[] = {
+  2,   /* field[2] = done */
+  6,   /* field[6] = elsewhere */
+  3,   /* field[3] = failing */
+  0,   /* field[0] = name */
+  5,   /* field[5] = problem */
+  4,   /* field[4] = running */
+  1,   /* field[1] = waiting */
+};
+static const ProtobufCIntRange sfmedir__v1__job_status__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__job_status__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.JobStatus",
+  "JobStatus",
+  "Sfmedir__V1__JobStatus",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__JobStatus),
+  7,
+  sfmedir__v1__job_status__field_descriptors,
+  sfmedir__v1__job_status__field_indices_by_name,
+  1,  sfmedir__v1__job_status__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__job_status__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[26] =
 {
   {
     "node",
@@ -6102,6 +6224,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "jobs",
+    51,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__NodeStatusReply, n_jobs),
+    offsetof(Sfmedir__V1__NodeStatusReply, jobs),
+    &sfmedir__v1__job_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -6119,6 +6253,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   4,   /* field[4] = index_key_version */
   12,   /* field[12] = index_problem */
   9,   /* field[9] = indexed_files */
+  25,   /* field[25] = jobs */
   6,   /* field[6] = master */
   2,   /* field[2] = model_version */
   0,   /* field[0] = node */
@@ -6137,7 +6272,7 @@ static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[5 +
   { 40, 20 },
   { 45, 22 },
   { 50, 24 },
-  { 0, 25 }
+  { 0, 26 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -6147,7 +6282,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  25,
+  26,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
   5,  sfmedir__v1__node_status_reply__number_ranges,

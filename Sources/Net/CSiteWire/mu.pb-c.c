@@ -1363,7 +1363,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[18] =
 {
   {
     "filter",
@@ -1522,6 +1522,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "cursor",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, cursor),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "with_apart",
     45,
     PROTOBUF_C_LABEL_NONE,
@@ -1572,30 +1584,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
+  13,   /* field[13] = cursor */
   0,   /* field[0] = filter */
   6,   /* field[6] = ids */
-  15,   /* field[15] = levels_against */
+  16,   /* field[16] = levels_against */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = purpose */
-  16,   /* field[16] = quality */
+  17,   /* field[17] = quality */
   7,   /* field[7] = recent */
-  13,   /* field[13] = with_apart */
+  14,   /* field[14] = with_apart */
   5,   /* field[5] = with_counts */
   8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
   11,   /* field[11] = with_omissions */
-  14,   /* field[14] = with_priors */
+  15,   /* field[15] = with_priors */
   12,   /* field[12] = with_studies */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[4 + 1] =
 {
   { 1, 0 },
-  { 45, 13 },
-  { 100, 14 },
-  { 120, 16 },
-  { 0, 17 }
+  { 45, 14 },
+  { 100, 15 },
+  { 120, 17 },
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1605,7 +1618,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  17,
+  18,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
   4,  sfmedir__v1__list_series_request__number_ranges,
@@ -2074,7 +2087,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[14] =
 {
   {
     "items",
@@ -2173,6 +2186,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "next_cursor",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, next_cursor),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "coverage",
     30,
     PROTOBUF_C_LABEL_NONE,
@@ -2234,28 +2259,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
   },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
-  9,   /* field[9] = apart */
-  10,   /* field[10] = apart_counts */
+  10,   /* field[10] = apart */
+  11,   /* field[11] = apart_counts */
   4,   /* field[4] = as_of_milliseconds */
   2,   /* field[2] = counts */
-  8,   /* field[8] = coverage */
+  9,   /* field[9] = coverage */
   0,   /* field[0] = items */
   3,   /* field[3] = listed */
   1,   /* field[1] = next */
+  8,   /* field[8] = next_cursor */
   6,   /* field[6] = omissions */
   5,   /* field[5] = omitted_files */
-  11,   /* field[11] = quality */
-  12,   /* field[12] = quality_summary */
+  12,   /* field[12] = quality */
+  13,   /* field[13] = quality_summary */
   7,   /* field[7] = studies */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 12, 6 },
-  { 30, 8 },
-  { 45, 9 },
-  { 120, 11 },
-  { 0, 13 }
+  { 30, 9 },
+  { 45, 10 },
+  { 120, 12 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -2265,7 +2291,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  13,
+  14,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
   5,  sfmedir__v1__list_series_reply__number_ranges,

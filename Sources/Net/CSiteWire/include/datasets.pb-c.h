@@ -22,7 +22,6 @@ typedef struct Sfmedir__V1__DatasetPlan Sfmedir__V1__DatasetPlan;
 typedef struct Sfmedir__V1__DatasetReading Sfmedir__V1__DatasetReading;
 typedef struct Sfmedir__V1__DatasetListing Sfmedir__V1__DatasetListing;
 typedef struct Sfmedir__V1__DatasetsReply Sfmedir__V1__DatasetsReply;
-typedef struct Sfmedir__V1__DatasetRowSelection Sfmedir__V1__DatasetRowSelection;
 
 
 /* --- enums --- */
@@ -420,32 +419,6 @@ struct  Sfmedir__V1__DatasetsReply
     , 0,NULL, 0,NULL, NULL, 0,NULL, 0,NULL }
 
 
-/*
- * A selection of the rows with the cases of data sets. Only one field is set.
- */
-struct  Sfmedir__V1__DatasetRowSelection
-{
-  ProtobufCMessage base;
-  /*
-   * Selects up to 500 rows that follow this id in its set.
-   */
-  ProtobufCBinaryData after;
-  /*
-   * Selects at most 1000 rows by their ids.
-   */
-  size_t n_ids;
-  ProtobufCBinaryData *ids;
-  /*
-   * Selects the rows of the series under at most 1000 ids.
-   */
-  size_t n_subjects;
-  ProtobufCBinaryData *subjects;
-};
-#define SFMEDIR__V1__DATASET_ROW_SELECTION__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dataset_row_selection__descriptor) \
-    , {0,NULL}, 0,NULL, 0,NULL }
-
-
 /* Sfmedir__V1__DatasetOmission methods */
 void   sfmedir__v1__dataset_omission__init
                      (Sfmedir__V1__DatasetOmission         *message);
@@ -479,9 +452,6 @@ void   sfmedir__v1__dataset_listing__init
 /* Sfmedir__V1__DatasetsReply methods */
 void   sfmedir__v1__datasets_reply__init
                      (Sfmedir__V1__DatasetsReply         *message);
-/* Sfmedir__V1__DatasetRowSelection methods */
-void   sfmedir__v1__dataset_row_selection__init
-                     (Sfmedir__V1__DatasetRowSelection         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__dataset_split__descriptor;
@@ -496,7 +466,6 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__dataset_plan__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dataset_reading__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dataset_listing__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__datasets_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__dataset_row_selection__descriptor;
 
 PROTOBUF_C__END_DECLS
 

@@ -1,0 +1,13 @@
+import SiteMessages
+
+extension MethodRule {
+  /// The rules for the methods of a gateway.
+  static let gateway: [MethodRule] = [
+    .init(PacsGatewayMethods.gatewayStatus, [.uploader, .admin, .operator], isRoutine: true),
+    .init(
+      PacsGatewayMethods.retryRefused, [.uploader, .admin], .init("retried objects", .updated)),
+    .init(PacsGatewayMethods.discardRefused, [.uploader], .init("discarded objects", .deleted)),
+    .init(PacsGatewayMethods.comparePacs, [.uploader], .init("searched PACS", .query)),
+    .init(PacsGatewayMethods.sendInstance, [.uploader], .init("sent to PACS", .sent)),
+  ]
+}
