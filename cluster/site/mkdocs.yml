@@ -64,22 +64,26 @@ nav:
       - docs/start/intended-use.md
       - docs/start/tutorial.md
       - docs/start/install.md
+      - docs/known-limits.md
       - docs/start/non-goals.md
   - Use:
-      - docs/use/page.md
-      - docs/use/priors.md
-      - docs/use/search.md
-      - docs/use/findings.md
-      - docs/use/research.md
-      - docs/use/datasets.md
-      - docs/use/volumes.md
-      - docs/use/quality.md
-      - Clients/python/README.md
-      - docs/use/dicomweb.md
-      - docs/use/patients.md
-      - docs/use/review.md
-      - docs/use/handover.md
-      - docs/use/undo-and-leave.md
+      - For clinicians:
+          - docs/use/page.md
+          - docs/use/priors.md
+          - docs/use/search.md
+          - docs/use/findings.md
+          - docs/use/handover.md
+      - For researchers:
+          - docs/use/research.md
+          - Clients/python/README.md
+          - docs/use/datasets.md
+          - docs/use/volumes.md
+          - docs/use/quality.md
+      - For those who keep the archive:
+          - docs/use/patients.md
+          - docs/use/review.md
+          - docs/use/dicomweb.md
+          - docs/use/undo-and-leave.md
   - Operate:
       - docs/operate/practice.md
       - docs/operate/sizing.md
@@ -88,6 +92,7 @@ nav:
       - docs/operate/retention.md
       - docs/operate/web-server.md
       - docs/operate/pacs.md
+      - docs/operate/corrections.md
       - docs/operate/mirror.md
       - docs/operate/monitoring.md
       - docs/operate/upgrade-from-format-0.md
@@ -117,23 +122,25 @@ nav:
       - docs/reference/pictures.md
       - Protos/reasons.md
       - docs/terms.md
-      - docs/known-limits.md
       - docs/reference/compatibility.md
       - CHANGELOG.md
-      - Formats:
-          - docs/formats/*.md
-      - Results and models:
-          - docs/results.md
-          - docs/evaluation/**/*.md
-          - Models/*.md
+      - docs/results.md
+      - Models/*.md
   - Design:
       - docs/architecture.md
       - docs/design/security.md
       - SECURITY.md
-      - How it works:
+      - Invariants and reasons:
           - docs/design/*.md
       - For contributors:
           - CONTRIBUTING.md
           - docs/dependencies.md
           - docs/lab.md
           - Protos/README.md
+  - Specification:
+      - docs/formats/README.md
+      - docs/formats/*.md
+      - Clients/reader/README.md
+  - Report:
+      - docs/evaluation/paper/README.md
+      - docs/evaluation/*.md
