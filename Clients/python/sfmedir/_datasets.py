@@ -55,7 +55,8 @@ class Datasets:
         The split is stratified by the label `target`, by default diagnosis. It keeps a person, and
         near copies, in one part. `split` has the shares of train, validation and test, by default
         (70, 15, 15); two numbers mean no validation. A later version keeps each person's part, and
-        the numbers of the classes, so it takes no other split. Warns of cases that are left out.
+        the numbers of the classes, so it takes no other split. A name that was pseudonymised once
+        stays so. Warns of cases that are left out.
         """
         named = [one for one in (cases, filters.pop("within", None)) if one is not None]
         if len(named) > 1:

@@ -140,6 +140,23 @@ import Testing
     await fixture.stop()
   }
 
+  @Test func everyLaterVersionOfAPseudonymisedSetIsPseudonymised() async throws {
+    #expect(try await !freeze().pseudonymised)
+    let first = try await freeze { $0.pseudonymised = true }
+    let next = try await freeze()
+    #expect(next.pseudonymised && next.digest == first.digest)
+    for set in [first, next] { _ = try await reader.deleteDataset(set.reference) }
+    let last = try await freeze()
+    #expect(last.pseudonymised && last.version == 4)
+
+    let researcher = try Self.site(.researcher, "rita", at: fixture)
+    try await freeze(at: researcher) { $0.name = "own" }
+    let shared = try await freeze { $0.name = "own" }
+    #expect(try await read("own", at: researcher).card.presentDigest == shared.digest)
+    #expect(try await researcher.datasets().sets.contains { $0.reference == "own:2" })
+    await fixture.stop()
+  }
+
   @Test func aResearcherSeesOnlyPseudonymisedSetsAndNoObjection() async throws {
     let researcher = try Self.site(.researcher, "rita", at: fixture)
     try await fixture.site.withhold("ID-4")

@@ -60,7 +60,7 @@ struct DatasetCommand: ClusterCommand {
   var split: String?
   @Option(help: ArgumentHelp("Gives a new name another split.", valueName: "number"))
   var seed: UInt32?
-  @Flag(help: "Freeze the form without names, which researchers can read.")
+  @Flag(help: "Freeze the form without names, which researchers can read. Later versions keep it.")
   var pseudonymised = false
   @Option(
     name: [.customShort("o"), .customLong("output")],

@@ -255,7 +255,9 @@ struct DatasetService {
       plan.target.isEmpty ? last?.target ?? Label.diagnosis : Label.key(from: plan.target)
     set.shares = plan.shares.isEmpty ? last?.shares ?? Dataset.defaultShares : plan.shares
     set.seed = plan.seed == 0 ? last?.seed ?? 0 : plan.seed
-    set.pseudonymised = plan.pseudonymised || person.isResearcher
+    // Those who fetch a set by its name rely on its form, so a deleted version binds it too.
+    set.pseudonymised =
+      plan.pseudonymised || person.isResearcher || versions.contains(where: \.pseudonymised)
     try Dataset.check(shares: set.shares)
     if let kept = versions.last(where: { $0.deletedAtMilliseconds == 0 }),
       kept.seed != set.seed || kept.shares != set.shares

@@ -223,7 +223,11 @@ export function askToFreeze(text, filters, resolve) {
     h("div.pair", field("Stratify by the label", target), field("Train, validation, test", split)),
     !session.isResearcher() &&
       h("label.check", pseudonymised, "Pseudonymised, so that researchers can read it"),
-    h("p.muted", "An existing name gets its next version, in which each patient keeps their part."),
+    h(
+      "p.muted",
+      "An existing name gets its next version, in which each patient keeps their part. ",
+      "A pseudonymised set stays pseudonymised.",
+    ),
   ];
   // A repeated request must not make a second version.
   const id = crypto.randomUUID().replaceAll("-", "");
