@@ -73,7 +73,7 @@ final class HTTPEngine: @unchecked Sendable {
         let exchange: HTTPExchange = object(at: slot.pointee)
         guard pieceBytes.pointee > 0 else {
           let response = exchange.response()
-          if case .stream(nil, _) = response?.body, String(cString: version) == "HTTP/1.0",
+          if case .stream(nil) = response?.body, String(cString: version) == "HTTP/1.0",
             String(cString: method) != "HEAD"
           {
             exchange.setResetsIfBroken(true)
@@ -141,7 +141,7 @@ private func pairs(_ kind: MHD_ValueKind, of connection: OpaquePointer?) -> [(St
 }
 
 private func queue(
-  _ response: HTTPResponse?, _ exchange: HTTPExchange, _ connection: OpaquePointer?
+  _ response: HTTPExchange.Answer?, _ exchange: HTTPExchange, _ connection: OpaquePointer?
 )
   -> MHD_Result
 {
@@ -154,7 +154,7 @@ private func queue(
   return MHD_queue_response(connection, UInt32(response.status), made)
 }
 
-private func make(_ body: HTTPResponse.Body, _ exchange: HTTPExchange) -> OpaquePointer? {
+private func make(_ body: HTTPExchange.Answer.Body, _ exchange: HTTPExchange) -> OpaquePointer? {
   switch body {
   case .bytes(let bytes):
     // The box keeps the array, whose elements do not move, until the response is sent.
@@ -167,7 +167,7 @@ private func make(_ body: HTTPResponse.Body, _ exchange: HTTPExchange) -> Opaque
     }
     if response == nil { box.release() }
     return response
-  case .stream(let sizeBytes, _):
+  case .stream(let sizeBytes):
     // The slot of the request keeps the exchange alive. -1 ends the body, and -2 breaks it off.
     return MHD_create_response_from_callback(
       sizeBytes ?? .max, sizeBytes ?? 0 > 1 << 20 ? 256 << 10 : 64 << 10,

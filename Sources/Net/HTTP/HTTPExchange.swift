@@ -5,11 +5,33 @@ import Glibc
 /// and the handler's task. It holds one piece of the request at a time, and lets the answer run a
 /// little ahead of the connection.
 final class HTTPExchange: Sendable {
+  /// What the connection needs of a response. It lacks the function that produces a stream: that
+  /// function may hold the request, whose body holds this exchange, and nothing would free them.
+  struct Answer {
+    enum Body {
+      case bytes([UInt8])
+      case stream(sizeBytes: UInt64?)
+    }
+
+    let status: Int
+    let fields: [String: String]
+    let body: Body
+
+    init(_ response: HTTPResponse) {
+      status = response.status
+      fields = response.fields
+      switch response.body {
+      case .bytes(let bytes): body = .bytes(bytes)
+      case .stream(let sizeBytes, _): body = .stream(sizeBytes: sizeBytes)
+      }
+    }
+  }
+
   private struct State {
     /// The handler's continuation while it waits for a piece of the request.
     var reader: CheckedContinuation<[UInt8]?, any Error>?
     var isRequestComplete = false
-    var response: HTTPResponse?
+    var response: Answer?
     /// The pieces of the answer that the connection has not taken, and their size. Invariant: none
     /// is empty.
     var unsent: [ArraySlice<UInt8>] = []
@@ -51,16 +73,21 @@ final class HTTPExchange: Sendable {
   ) {
     let task = Task { [self] in
       defer { done() }
-      let response = await handler()
-      state.withLockSignalling { $0.response = response }
-      guard case .stream(_, let produce) = response.body else { return }
-      let outcome: Void? = try? await produce { [self] in try await write($0) }
-      if outcome != nil { state.withLockSignalling { $0.isResponseComplete = true } }
+      // The response is released before the wait below, and with it the calls that it reads from.
+      let outcome: Void? = try? await respond(with: handler)
       // The client also gets the status and the bytes that precede a failure.
       try? await drain(to: 0)
       if outcome == nil { end() }
     }
     state.withLock { if $0.isBroken { task.cancel() } else { $0.task = task } }
+  }
+
+  private func respond(with handler: () async -> HTTPResponse) async throws {
+    let response = await handler()
+    state.withLockSignalling { $0.response = Answer(response) }
+    guard case .stream(_, let produce) = response.body else { return }
+    try await produce { [self] in try await write($0) }
+    state.withLockSignalling { $0.isResponseComplete = true }
   }
 
   func read() async throws -> [UInt8]? {
@@ -120,7 +147,7 @@ final class HTTPExchange: Sendable {
   // MARK: The connection's thread
 
   /// Waits until the handler reads the body or answers. Returns the answer, if it comes first.
-  func earlyResponse() -> HTTPResponse? {
+  func earlyResponse() -> Answer? {
     wait { $0.response != nil ? .some($0.response) : $0.reader != nil ? .some(nil) : nil } ?? nil
   }
 
@@ -136,7 +163,7 @@ final class HTTPExchange: Sendable {
   }
 
   /// Ends the request's body, and waits for the answer. Nil if the connection must end.
-  func response() -> HTTPResponse? {
+  func response() -> Answer? {
     state.withLock { state in
       state.isRequestComplete = true
       state.reader.take()?.resume(returning: nil)

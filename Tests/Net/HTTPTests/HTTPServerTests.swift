@@ -99,6 +99,41 @@ import Transport
     _ = await client.readToEnd()
   }
 
+  enum Ending: CaseIterable { case complete, failed, closed, head }
+
+  @Test(arguments: Ending.allCases)
+  func aStreamThatHoldsItsRequestIsReleased(ending: Ending) async throws {
+    final class Source: Sendable {
+      let request: HTTPRequest
+      let released: @Sendable () -> Void
+
+      init(_ request: HTTPRequest, released: @escaping @Sendable () -> Void) {
+        self.request = request
+        self.released = released
+      }
+
+      deinit { released() }
+    }
+    let steps = Locked<[String]>([])
+    let server = try start { request in
+      steps.withLock { $0.append("began") }
+      let source = Source(request) { steps.withLock { $0.append("released") } }
+      return HTTPResponse(
+        .stream(sizeBytes: nil) { write in
+          repeat { try await write(Array(source.request.path.utf8)) } while ending == .closed
+          if ending == .failed { throw CancellationError() }
+        })
+    }
+    defer { server.close() }
+    do {
+      let client = try PlainClient(port: server.port)
+      client.send("\(ending == .head ? "HEAD" : "GET") / HTTP/1.1\r\nHost: a\r\n\r\n")
+      await eventually { steps.withLock { $0.count } >= (ending == .closed ? 1 : 2) }
+      withExtendedLifetime(client) {}
+    }
+    await eventually { steps.withLock { $0 } == ["began", "released"] }
+  }
+
   @Test func silentClientsDoNotPushOutARunningRequest() async throws {
     let gate = Gate()
     let hasBegun = Locked(false)
