@@ -8,7 +8,7 @@ import SiteMessages
 /// catalogue identifies it, and its position in the list.
 package struct SeriesRow: Sendable {
   package let number: UInt32
-  /// The sort key of the series among all series, which is above 0. The next page starts after it.
+  /// The place of the series in this index, which is above 0. A scan goes on after it.
   package let position: Int64
   package var entry: SeriesEntry
   /// The middle file of the series if the catalogue does not know that file's id; otherwise nil.
@@ -59,6 +59,7 @@ struct ObjectRow {
   let row: Int64
   let bytes: Int64
   let variant: Int64
+  let storedAtMilliseconds: Int64
   /// The hashes of the object's reports.
   let reports: String
   let files: [SeriesOrder.File]

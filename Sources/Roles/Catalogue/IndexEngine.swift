@@ -24,6 +24,11 @@ protocol IndexEngine: AnyObject {
   func matching(_ condition: Condition, in positions: ClosedRange<Int64>, limit: Int) throws -> (
     sql: String, values: [DatabaseValue]
   )
+  /// Returns the first matching series that follow a key, in the order of their keys.
+  ///
+  /// - Parameter dates: the positions of whole dates.
+  func listed(_ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int)
+    throws -> [ListedSeries]
   func numbers(meeting condition: Condition) throws -> SeriesSet
 
   /// Adds the pictures of one object. Returns false if there is no room.
@@ -93,12 +98,17 @@ extension IndexEngine {
   }
 }
 
-/// The sort key of a series in all lists. Its upper 32 bits fall as the date rises, and its lower
-/// 32 bits fall as the number of the series rises.
+/// The place of a series in one index. Its upper 32 bits fall as the date rises, and its lower 32
+/// bits fall as the number of the series rises. Each index gives other numbers, so a position must
+/// not leave the daemon; lists use the ``ListKey``.
 enum SeriesPosition {
   static func all(on date: UInt32) -> ClosedRange<Int64> {
     let first = Int64(Condition.lastDate + 1 - date) << 32
     return first...first + Int64(UInt32.max)
+  }
+
+  static func all(onDateOf position: Int64) -> ClosedRange<Int64> {
+    (position & ~Int64(UInt32.max))...(position | Int64(UInt32.max))
   }
 
   /// Returns the positions after `position` in the condition's range of dates, or nil if there are

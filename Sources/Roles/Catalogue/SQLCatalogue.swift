@@ -51,6 +51,7 @@ final class SQLCatalogue {
     let numbers = [
       series, Int64(layout.instanceNumbers.first ?? 0), Int64(slices), Int64(clamping: bytes),
       variant(of: object), object.isOwn ? 1 : 0,
+      Int64(clamping: object.common.storedAtMilliseconds),
     ]
     let blobs = [
       object.id.bytes, layout.encodedPlaces, layout.encodedFiles, object.common.encoded(),
@@ -59,8 +60,9 @@ final class SQLCatalogue {
     try engine.run(
       """
       INSERT INTO objects (
-        series, instance, slices, bytes, variant, own, id, places, files, entry, labels, reports)
-      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+        series, instance, slices, bytes, variant, own, stored_at, id, places, files, entry, labels,
+        reports)
+      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
       """, numbers.map(DatabaseValue.integer) + blobs.map(DatabaseValue.blob) + [.text(hashes)])
     for ids in Self.lists(of: layout) {
       try engine.run(
@@ -204,15 +206,15 @@ final class SQLCatalogue {
   private func rows(ofSeries number: Int64) throws -> [ObjectRow] {
     try engine.all(
       """
-      SELECT rowid, slices, bytes, variant, reports, places, files FROM objects
+      SELECT rowid, slices, bytes, variant, reports, places, files, stored_at FROM objects
       WHERE series = ? ORDER BY instance, id
       """, [.integer(number)]
     ) {
       let files = ObjectLayout(places: $0.blob(5), files: $0.blob(6))?.visibleFiles(
         inRow: $0.integer(0), slices: UInt32(clamping: $0.integer(1)))
       return ObjectRow(
-        row: $0.integer(0), bytes: $0.integer(2), variant: $0.integer(3), reports: $0.text(4),
-        files: files ?? [])
+        row: $0.integer(0), bytes: $0.integer(2), variant: $0.integer(3),
+        storedAtMilliseconds: $0.integer(7), reports: $0.text(4), files: files ?? [])
     }
   }
 
@@ -252,11 +254,14 @@ final class SQLCatalogue {
     if entry.slices > 1 { terms.facets.insert(Facet(.severalSlices)) }
     let date = min(UInt32(first.metadata?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
     let position = SeriesPosition.all(on: date).upperBound - number
+    let storedAt = rows.map(\.storedAtMilliseconds).min() ?? 0
+    let listKey = ListKey(at: position, storedAt: storedAt, object: centralObject)
     let counted = FilterTally.values(of: first, isOwn: centralObject.isOwn, labels: terms.applying)
     try engine.run(
       """
       UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?,
-        counted = ?, names = ?, ordering = ?, central_file = ?, unnamed = ?, unnamed_file = ?
+        counted = ?, names = ?, ordering = ?, central_file = ?, unnamed = ?, unnamed_file = ?,
+        list_key = ?
       WHERE number = ?
       """,
       [
@@ -265,7 +270,7 @@ final class SQLCatalogue {
         .text(terms.texts.joined(separator: "\n")), .text(reports),
         .blob(counted), .text(terms.names),
         .blob(order.bytes), .integer(Int64(central.number)), .integer(unnamed?.row ?? 0),
-        .integer(Int64(unnamed?.number ?? 0)), key,
+        .integer(Int64(unnamed?.number ?? 0)), .blob(listKey.bytes), key,
       ])
     return position
   }

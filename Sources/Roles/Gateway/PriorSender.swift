@@ -127,8 +127,8 @@ final class PriorSender: Sendable {
       let reply = try await site.list(request)
       let fresh = reply.series.filter { !known.contains(CaseSummary($0).id) }
       found += fresh
-      if reply.next == 0 || fresh.count < reply.series.count { break }
-      request.after = reply.next
+      if reply.nextCursor.isEmpty || fresh.count < reply.series.count { break }
+      request.cursor = reply.nextCursor
       request.limit = min(2 * request.limit, 512)
     }
     let ids = found.map { CaseSummary($0).id }

@@ -91,7 +91,7 @@ struct SeriesListing {
     }
     try await listing.addQuality()
     if request.withStudies { try await listing.addStudies { try condition(own, of: $0) } }
-    if request.withOmissions, listing.reply.next == 0 {
+    if request.withOmissions, listing.reply.nextCursor.isEmpty {
       try await listing.omitWithoutForm(
         ResearchGaps(for: own)?.filesOfAbsentSeries(request) ?? 0)
     }
@@ -104,27 +104,23 @@ struct SeriesListing {
   }
 
   private mutating func add(meeting condition: Condition, in scope: CatalogueView) async throws {
-    var left = request.limit == 0 ? Int.max - 1 : Int(request.limit)
-    var position = Int64(min(request.after, 1 << 62))
+    var left = request.limit == 0 ? Int.max : Int(request.limit)
+    var last = try ListKey(cursor: request.cursor)
     reply.coverage = try await index.coverage(of: request.filter, condition)
-    while true {
-      // One more row shows whether the limit cuts the list.
-      let wanted = min(left + 1, CatalogueView.pageRows)
-      let rows = try await scope.series(meeting: condition, after: position, limit: wanted)
-      try await add(rows.prefix(left).map { ($0.entry, $0.number) })
-      position = rows.prefix(left).last?.position ?? position
-      if rows.count > left { reply.next = UInt64(position) }
-      guard rows.count <= left, rows.count == wanted else { break }
-      left -= rows.count
-    }
-    if request.withApart, request.after == 0, condition.hasWords, !isAboutFiles,
+    repeat {
+      let limit = min(left, CatalogueView.pageRows)
+      let page = try await scope.page(meeting: condition, after: last, limit: limit)
+      try await add(page.rows.map { ($0.entry, $0.number) })
+      last = page.next
+      left -= page.rows.count
+    } while last != nil && left > 0
+    if request.withApart, request.cursor.isEmpty, condition.hasWords, !isAboutFiles,
       view.access.purpose != .research, !request.withOmissions
     {
       // This may send a message, so it precedes what only the last one has.
-      let next = exchange(&reply.next, with: 0)
       try await add(ApartSearch(besides: condition, in: view))
-      reply.next = next
     }
+    reply.nextCursor = last?.bytes ?? []
     if request.withCounts { reply.counts = try await index.counts(meeting: condition) }
   }
 
@@ -134,14 +130,14 @@ struct SeriesListing {
       if case .series(let entry) = $0.item { entry.central } else { nil }
     }
     let uids = Set(centrals.compactMap(\.metadata?.dicom?.studyUid))
-    guard reply.next == 0, reply.items.count == numbers.count, !isAboutFiles,
+    guard reply.nextCursor.isEmpty, reply.items.count == numbers.count, !isAboutFiles,
       (1...Self.maximumStudies).contains(uids.count),
       let named = try? condition(SeriesFilter(names: uids.sorted()))
     else { return }
-    let rows = try await view.series(
-      meeting: view.narrowed(named, to: []), limit: CatalogueView.pageRows)
-    let all = rows.map(\.entry).filter { view.access.admits($0.central ?? FileEntry()) }
-    guard rows.count < CatalogueView.pageRows,
+    let page = try await view.page(
+      meeting: view.narrowed(named, to: []), after: nil, limit: CatalogueView.pageRows)
+    let all = page.rows.map(\.entry).filter { view.access.admits($0.central ?? FileEntry()) }
+    guard page.next == nil,
       all.reduce(0, { $0 + $1.encodedByteCount }) <= Self.maximumReplyBytes
     else { return }
     reply.studies = all
@@ -366,6 +362,17 @@ struct SeriesListing {
       replyBytes = 0
     }
     replyBytes += count
+  }
+}
+
+extension CatalogueView {
+  /// Returns a page of a list, in which each series has its true central file.
+  fileprivate func page(meeting condition: Condition, after last: ListKey?, limit: Int) async throws
+    -> SeriesPage
+  {
+    var page = try await index.page(meeting: condition, after: last, limit: limit)
+    page.rows = await access.user.centralFiles.completed(page.rows, access)
+    return page
   }
 }
 

@@ -140,8 +140,8 @@ package struct Export: Sendable {
         let reply = try await site.list(request)
         try site.requireCurrent()
         try add(reply, by: \.seriesKey)
-        request.after = reply.next
-      } while request.after != 0
+        request.cursor = reply.nextCursor
+      } while !request.cursor.isEmpty
     }
   }
 

@@ -64,7 +64,7 @@ package struct Library: Sendable {
       var request = ListSeriesRequest(
         filter: SeriesFilter(names: some), limit: Self.maximumSeries, recent: mayLag)
       var reply = try await site.list(request)
-      if reply.next != 0 {
+      if !reply.nextCursor.isEmpty {
         request.filter?.sites = [self.site.person.site]
         reply = try await site.list(request)
       }

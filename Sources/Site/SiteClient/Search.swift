@@ -74,10 +74,10 @@ package struct Search {
       let page = try await library.site.list(request)
       let uids = page.series.compactMap { Instance($0.central)?.dicom.studyUid }
       try await add(studies: uids.filter { seen.insert($0.hashValue).inserted }, in: page.studies)
-      request.after = page.next
+      request.cursor = page.nextCursor
       request.limit = UInt32(Self.rowsAtOnce)
       guard seen.count <= Self.maximumStudies else { throw Self.tooWide }
-    } while request.after != 0 && !isFull
+    } while !request.cursor.isEmpty && !isFull
   }
 
   /// Adds the matches in these studies. `listed` has all their series, or is empty.

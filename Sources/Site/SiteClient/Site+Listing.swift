@@ -76,7 +76,7 @@ extension Site {
       call in
       let handledBefore = handled
       var last = ListSeriesReply()
-      // A daemon that takes over may order series of the same date differently. So a series is
+      // A daemon that takes over begins again, and the list may have changed. So a series is
       // passed on only with all its files, or the remaining files could follow another patient's
       // series.
       var pending: [ListedItem.Item] = []

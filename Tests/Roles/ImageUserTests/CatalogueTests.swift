@@ -33,7 +33,7 @@ extension UserFixture {
     var more = false
     while let reply = try await call.receiveMessage() {
       items = items + reply.items
-      more = reply.next != 0
+      more = !reply.nextCursor.isEmpty
     }
     return (items, more)
   }

@@ -203,7 +203,7 @@ struct ListCommand: ClusterCommand {
         case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
         }
       }
-      listed.hasMore = end.next != 0
+      listed.hasMore = !end.nextCursor.isEmpty
       listed.coverage = end.coverage
       listed.apart = ApartList(end)
       listed.asOf = Timestamp(nonzero: end.asOfMilliseconds) ?? listed.asOf

@@ -10,6 +10,7 @@ extension Database.Row: SQLRow {}
 final class EmbeddedEngine: IndexEngine {
   private let database: Database
   let texts: TextIndex
+  private let listing: EmbeddedListing
   let store: PictureStore
   let words: WordReader
   let seed: [UInt8]
@@ -50,6 +51,7 @@ final class EmbeddedEngine: IndexEngine {
     } else {
       try database.execute(TextIndex.schema)
     }
+    listing = EmbeddedListing(in: database)
     texts = try TextIndex(in: database, words: words)
     texts.hasDeletedTerms = saved?.0.texts?.hasDeletedTerms ?? false
     // Changes share one transaction, because a commit in memory visits every page.
@@ -98,10 +100,12 @@ final class EmbeddedEngine: IndexEngine {
   // MARK: Series
 
   func index(_ position: Int64, _ texts: () throws -> SeriesTexts) throws {
+    listing.noteChange(at: position)
     try self.texts.insert(texts(), at: position)
   }
 
   func unindex(_ position: Int64, _ texts: () throws -> SeriesTexts) throws {
+    listing.noteChange(at: position)
     try self.texts.remove(texts(), at: position)
   }
 
@@ -113,6 +117,12 @@ final class EmbeddedEngine: IndexEngine {
       "SELECT value AS place FROM json_each(?)",
       [.text("[\(found.map(String.init).joined(separator: ","))]")]
     )
+  }
+
+  func listed(_ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int)
+    throws -> [ListedSeries]
+  {
+    try listing.first(limit, on: dates, after: last) { search(for: condition) }
   }
 
   func numbers(meeting condition: Condition) throws -> SeriesSet {

@@ -4,6 +4,14 @@ import Words
 /// Finds the series that meet a condition. FTS5 answers each part that needs only one of the two
 /// indexes of a ``TextIndex``, and the answers are combined as sets.
 final class TextSearch {
+  /// What a search asks. Equal questions have equal answers.
+  struct Question: Equatable {
+    let facets: [[String]]
+    let fragments: [String]
+    let required: [TermQuery]
+    let excluded: [TermQuery]
+  }
+
   private indirect enum Plan {
     case series(TermQuery)
     case reports(TermQuery)
@@ -12,6 +20,7 @@ final class TextSearch {
     case any([Plan])
   }
 
+  let question: Question
   private let index: TextIndex
   private let facets: TermQuery
   private let hasFilter: Bool
@@ -37,6 +46,8 @@ final class TextSearch {
     in index: TextIndex, facets: [[String]], everything: String, fragments: [String],
     words: WordQuery
   ) {
+    question = Question(
+      facets: facets, fragments: fragments, required: words.required, excluded: words.excluded)
     self.index = index
     self.facets = .all(
       (facets.isEmpty ? [[everything]] : facets).map { .any($0.map { .phrase([$0]) }) })

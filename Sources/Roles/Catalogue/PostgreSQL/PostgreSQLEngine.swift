@@ -141,6 +141,18 @@ final class PostgreSQLEngine: IndexEngine {
     )
   }
 
+  func listed(_ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int)
+    throws -> [ListedSeries]
+  {
+    let (rules, values) = rules(of: condition, in: dates)
+    let bounds = ListKey.bounds(of: dates, after: last)
+    return try all(
+      """
+      SELECT position AS place , list_key FROM series
+      WHERE \(rules) AND list_key > ? AND list_key < ? ORDER BY list_key LIMIT \(limit)
+      """, values + [.blob(bounds.above), .blob(bounds.below)], ListedSeries.init)
+  }
+
   func numbers(meeting condition: Condition) throws -> SeriesSet {
     var numbers = SeriesSet()
     guard let all = SeriesPosition.all(meeting: condition, after: 0) else { return numbers }

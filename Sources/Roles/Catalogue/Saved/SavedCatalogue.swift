@@ -56,6 +56,12 @@ final class SavedCatalogue: IndexEngine {
     throw Self.refusal
   }
 
+  func listed(_ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int)
+    throws -> [ListedSeries]
+  {
+    throw Self.refusal
+  }
+
   func numbers(meeting condition: Condition) throws -> SeriesSet { throw Self.refusal }
   func insert(_ pictures: [DescriptorSet.Entry]) throws -> Bool { throw Self.refusal }
   func pictures(of object: ObjectID) throws -> [DescriptorSet.Entry] { throw Self.refusal }

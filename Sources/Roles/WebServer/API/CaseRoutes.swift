@@ -17,22 +17,24 @@ struct CaseRoutes {
   func list() async throws -> HTTPResponse {
     let parameters = try context.parameters(
       Parameters.filters + ["limit", "after", "counts", "features", "apart", "priors"])
-    let after = try parameters.number("after", in: 1...UInt64.max) ?? 0
+    guard let cursor = [UInt8](hex: try parameters.text("after") ?? "") else {
+      throw Problem(400, "'after' must be the 'next' of the previous page.")
+    }
     let wantsCounts =
-      try after == 0 && (parameters.text("counts") == nil || parameters.flag("counts"))
+      try cursor.isEmpty && (parameters.text("counts") == nil || parameters.flag("counts"))
     let withFeatures = try parameters.flag("features")
     let withApart = try parameters.text("apart") == nil ? wantsCounts : parameters.flag("apart")
     let reply = try await context.site.list(
       ListSeriesRequest(
         filter: try parameters.filter(),
         limit: UInt32(try parameters.number("limit", in: 1...(withFeatures ? 50 : 500)) ?? 50),
-        after: after, withCounts: wantsCounts, withFeatures: withFeatures, withApart: withApart,
+        withCounts: wantsCounts, withFeatures: withFeatures, cursor: cursor, withApart: withApart,
         withPriors: try parameters.flag("priors")),
       showsGaps: true)
     var json: JSONObject = [
       "cases": .list(reply.series.map { CaseSummary($0).json(at: context.web) }),
       "listed": .counts(reply.listed ?? SubjectCounts()),
-      "next": reply.next == 0 ? .null : .string("\(reply.next)"),
+      "next": reply.nextCursor.isEmpty ? .null : .string(reply.nextCursor.hex),
     ]
     reply.coverage?.add(to: &json)
     if var apart = reply.apartCounts?.json {

@@ -146,7 +146,7 @@ paths:
           description: "Whether the first page of a search by words has `apart`. By default as `counts`."},
          {name: features, in: query, schema: {type: boolean}, description: "Add what searches compare. The limit is then 50."},
          {name: priors, in: query, schema: {type: boolean}, description: "Add `priors` to each case. Not for researchers."},
-         {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
+         {name: after, in: query, schema: {type: string, pattern: "^[0-9a-f]{48}$"},
           description: The `next` of the previous page.}]
       responses:
         <<: *problems
