@@ -275,7 +275,7 @@ package.targets += layer(
     "SiteClient", "SiteMessages", "SitePolicy", logging]),
   .testTarget(name: "WebServerTests", dependencies: ["Base", "Cases", "HTTP", "ImagePipeline",
     "ImageTestSupport", "Messages", "RPC", "SiteMessages", "TestScheduling", "TestSupport",
-    "WebServer", crypto]),
+    "Transport", "WebServer", crypto]),
   .testTarget(name: "GatewayTests", dependencies: ["Base", "Cases", "DaemonSupport", "Dicom",
     "DicomNetwork", "Enrollment", "Gateway", "Messages", "RPC", "Secrets", "Simulator",
     "SiteMessages", "TestScheduling", "TestSupport"]),

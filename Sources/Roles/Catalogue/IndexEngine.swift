@@ -27,7 +27,9 @@ protocol IndexEngine: AnyObject {
   /// Returns the first matching series that follow a key, in the order of their keys.
   ///
   /// - Parameter dates: the positions of whole dates.
-  func listed(_ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int)
+  func listed(
+    _ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int
+  )
     throws -> [ListedSeries]
   func numbers(meeting condition: Condition) throws -> SeriesSet
 

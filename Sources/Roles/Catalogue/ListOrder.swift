@@ -97,7 +97,9 @@ extension CatalogueIndex {
     let found = try catalogue.engine.listed(condition, on: dates, after: last, limit: limit + 1)
     let query = condition.hasWords ? condition.words(words) : nil
     return SeriesPage(
-      rows: try found.prefix(limit).compactMap { try catalogue.row(at: $0.position, quoting: query) },
+      rows: try found.prefix(limit).compactMap {
+        try catalogue.row(at: $0.position, quoting: query)
+      },
       next: found.count > limit ? found.prefix(limit).last?.key : nil)
   }
 }

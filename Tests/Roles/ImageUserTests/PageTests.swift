@@ -105,7 +105,8 @@ import Testing
     for cursor in [[1], [UInt8](repeating: 0xFF, count: 24)] {
       var request = ListSeriesRequest()
       request.cursor = cursor
-      #expect(await refusalOf { _ = try await site(at: first).list(request) }?.code == .invalidArgument)
+      #expect(
+        await refusalOf { _ = try await site(at: first).list(request) }?.code == .invalidArgument)
     }
     await stop()
   }

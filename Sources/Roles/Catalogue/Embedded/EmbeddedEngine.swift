@@ -119,7 +119,9 @@ final class EmbeddedEngine: IndexEngine {
     )
   }
 
-  func listed(_ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int)
+  func listed(
+    _ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int
+  )
     throws -> [ListedSeries]
   {
     try listing.first(limit, on: dates, after: last) { search(for: condition) }

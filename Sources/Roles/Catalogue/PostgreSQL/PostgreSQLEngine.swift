@@ -141,7 +141,9 @@ final class PostgreSQLEngine: IndexEngine {
     )
   }
 
-  func listed(_ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int)
+  func listed(
+    _ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int
+  )
     throws -> [ListedSeries]
   {
     let (rules, values) = rules(of: condition, in: dates)

@@ -56,7 +56,9 @@ final class SavedCatalogue: IndexEngine {
     throw Self.refusal
   }
 
-  func listed(_ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int)
+  func listed(
+    _ condition: Condition, on dates: ClosedRange<Int64>, after last: ListKey?, limit: Int
+  )
     throws -> [ListedSeries]
   {
     throw Self.refusal

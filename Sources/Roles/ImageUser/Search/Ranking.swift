@@ -17,7 +17,7 @@ struct Ranking: Sendable {
     /// The Hamming distance, for a search by codes.
     var distance = 0
     /// The likeness term. A search by codes sets neither it nor the next three fields.
-    var likeness = Messages.Likeness.unspecified
+    var likeness = SiteMessages.Likeness.unspecified
     var percent = 0
     var isCopy = false
     var match: Match?

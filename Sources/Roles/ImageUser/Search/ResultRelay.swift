@@ -284,7 +284,7 @@ extension QueryImagesHeader {
   var needsFiles: Bool { withFiles || withPreviews }
 }
 
-extension Messages.Likeness {
+extension SiteMessages.Likeness {
   init(_ likeness: Similarity.Likeness) {
     self =
       switch likeness {
