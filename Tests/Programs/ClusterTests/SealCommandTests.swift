@@ -42,7 +42,7 @@ private let hasTools = ["softhsm2-util", "pkcs11-tool", "swtpm", "tpm2_unseal"].
     sfmedir-kce init --config old.toml
     \(Self.devices[device] ?? "")
     \(runbook.commands(device).joined(separator: "\n"))
-    \(runbook.commands("Change the KCE").joined(separator: "\n"))
+    \(runbook.commands("Change the key server").joined(separator: "\n"))
     sfmedir-kce --config kce.toml --check | grep -x 'kce.toml: ok'
     sfmedir-kce token --config kce.toml --role scs --node scs-1 --out scs-1.join
     sfmedir-kce keys --config old.toml && exit 1

@@ -126,7 +126,7 @@ enum SafetyCheck {
       try await cluster.passThirteenDays()
       try await cluster.halt(cluster.nodes())
       try await cluster.lose(["kce-1"])
-      try await cluster.require("key-stolen", "The machine of the KCE", before: before)
+      try await cluster.require("key-stolen", "The machine of the key server", before: before)
       try await cluster.require([
         "rm -rf dev/state/*/identity dev/state/*/bulletin dev/state/*/keys.sealed",
         "rm dev/state/scs-*/segments/store.note", "mv new-sheet.txt '\(cluster.sheet)'",
