@@ -24,9 +24,10 @@ public enum PatientMatch {
     let holders = candidates.filter { $0.value.traits.contains(where: traits.hasID) }
     let fitting = holders.compactMapValues { alias(of: $0, joinedBy: traits) }
     if holders.count == 1, !isCrowded { return fitting.keys.first }
-    let values = [\PatientTraits.issuerKey, \.birthDate, \.nameKey]
+    let values = [\PatientTraits.issuerKey, \.birthDate]
     let equal = fitting.filter { _, known in
       values.allSatisfy { known[keyPath: $0] == traits[keyPath: $0] }
+        && known.name.words == traits.name.words
     }.keys.sorted()
     guard equal.isEmpty else {
       // If staff have told equal patients apart, the study joins one who waits for a decision.
@@ -90,8 +91,8 @@ public enum PatientMatch {
       }
   }
 
-  /// Whether a correction keeps the person: it changes at most one of id, birth date, name and sex,
-  /// and two of the first three are known and stay.
+  /// Whether a correction may keep the person: it changes at most one of id, birth date, name and
+  /// sex, and two of the first three are known and stay.
   public static func keepsPerson(from old: PatientAlias, to new: PatientAlias) -> Bool {
     let before = PatientTraits(old)
     let after = PatientTraits(new)
@@ -101,6 +102,42 @@ public enum PatientMatch {
     let kept = [hasID, before.hasBirthDate(of: after), isTelling && before.hasName(of: after)]
     return kept.count { $0 } >= 2
       && before.personalDifferences(from: after).count + (hasID ? 0 : 1) <= 1
+  }
+
+  /// Whether a correction of one study speaks for all studies of its patient. If it does not, the
+  /// study may have been filed under a twin.
+  ///
+  /// - Parameters:
+  ///   - old: the alias in `record` that the former files state.
+  ///   - target: the record of another patient who has the new identity already.
+  ///   - isSole: whether the patient has no other study.
+  public static func provesPerson(
+    from old: PatientAlias, to new: PatientAlias, of record: PatientRecord,
+    joining target: PatientRecord?, isSole: Bool
+  ) -> Bool {
+    guard keepsPerson(from: old, to: new) else { return false }
+    let before = PatientTraits(old)
+    let after = PatientTraits(new)
+    let own = record.traits.map(\.name)
+    let arriving = [after.name] + (target?.traits.map(\.name) ?? [])
+    if areOfSiblings(own, arriving) { return false }
+    // Under one Patient ID, a new family name is a marriage, and a new spelling is a correction.
+    if before.hasID(of: after), target == nil || isSole { return true }
+    let names = [old, new] + (target?.alias(fitting: new).map { [$0] } ?? [])
+    let stated = names.map { PatientTraits($0).name }.filter { !$0.isEmpty }
+    return stated.allSatisfy { $0.isSpelled(like: stated[0]) }
+  }
+
+  /// Whether the two lists of names have no given name in common. A placeholder that twins have
+  /// shared must not connect them, so it counts only in a list without a real name.
+  private static func areOfSiblings(_ one: [StatedName], _ other: [StatedName]) -> Bool {
+    let telling = [one, other].map { names -> [StatedName] in
+      let stated = names.filter { !$0.isEmpty && !$0.isUnidentified }
+      let real = stated.filter { !$0.isOfNewborn }
+      return real.isEmpty ? stated : real
+    }
+    return !telling.contains([])
+      && telling[0].allSatisfy { name in telling[1].allSatisfy(name.hasOtherGivenName) }
   }
 
   /// Whether a correction that does not prove the person at least speaks for it.

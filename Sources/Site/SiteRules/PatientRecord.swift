@@ -185,7 +185,7 @@ extension PatientAlias {
     if own.issuerKey.isEmpty, !traits.issuerKey.isEmpty { issuer = other.issuer }
     if own.birthDate.isEmpty { birthDate = traits.birthDate }
     if own.sex.isEmpty, !traits.sex.isEmpty { sex = other.sex }
-    if own.nameKey.count < traits.nameKey.count { name = other.name }
+    if traits.name.isFuller(than: own.name) { name = other.name }
   }
 }
 

@@ -84,6 +84,22 @@ import Testing
     #expect(try await fixture.listed().count == (expected == .stored ? 1 : 0))
   }
 
+  @Test func anEarlierStudyOfHerStoredTwinIsNotDropped() async throws {
+    let twin: Values = [.patientName: "Albers^Anna^Paula"]
+    try await fixture.store(file(2, twin))
+    var order = try await order(for: separated(file(1, [.patientName: "Albers^Anna^Luisa"])))
+    order.orderedAtMilliseconds = Runtime.clock.wallTime().milliseconds + 1000
+    _ = try await fixture.network.carryOut(order)
+    #expect(try await fate(of: file(3, twin)) == .refused)
+  }
+
+  /// Stores a file, and declares its patient different from all others. Returns that patient.
+  private func separated(_ file: [UInt8]) async throws -> [UInt8] {
+    let id = try await fixture.store(file).patientID
+    try await fixture.decide(.confirm, Array(fixture.doubtful()))
+    return id
+  }
+
   @Test func aNewStudyDoesNotLetTheEarlierOnesIn() async throws {
     try await eraseHer()
     #expect(try await fate(of: file(2, [.studyDate: "20260401"])) == .stored)

@@ -174,6 +174,12 @@ import Testing
     var studies = [try await fixture.study(1, of: her), try await fixture.study(2, of: her)]
     if isKnown { studies.append(try await fixture.study(3, of: her.with(changes))) }
     let corrected = try await fixture.study(2, of: her.with(changes))
+    if isKnown, changes[.patientName] != nil {
+      // Only a person joins two patients whose names differ.
+      #expect(try await fixture.parents(of: studies) == [0, 2, 2].map { studies[$0].patientID })
+      #expect(try await fixture.doubts(of: corrected.patientID) == [.sameID])
+      return
+    }
     #expect(try await Set(fixture.parents(of: studies)) == [corrected.patientID])
     #expect(try await fixture.doubtful() == [])
     #expect(try await fixture.erasedIDs(.id(studies[0].patientID)) == [corrected.patientID])

@@ -48,6 +48,13 @@ import Testing
     ("Yamada^Tarou=山田^太郎", "=山田^太郎", true), ("Albers^Anna", "Albers^Berta", false),
     ("Albers^Anna", "Brandt^Anna", false), ("Albers^A", "Albers^Berta", false),
     ("Case^1", "Case^12", false), ("山田^太郎", "山田^花子", false),
+    ("Nguyen^Van^An", "Nguyen^Van^Binh", false), ("Nguyen^Van An", "Nguyen^Van^Binh", false),
+    ("Nguyen^Van An", "Nguyen^Van^An", true), ("Roth^Maria^L", "Roth^Maria^Luisa", true),
+    ("Roth^Maria^L", "Roth^Maria^Paula", false), ("Roth^M^Luisa", "Roth^Maria", true),
+    ("Roth^Luisa", "Roth^Maria^Luisa", false), ("Cole^John^^^Jr.", "Cole^John^^^Sr.", false),
+    ("Cole^John^^Mr^Jr.", "Cole^John^^Dr^Junior", true), ("Wang^Wei=王^伟", "Wang^Wei=王^薇", false),
+    ("Yamada^Taro=山田^太郎", "Yamada^Tarou=山田太郎", true), ("李^明华", "李^华明", false),
+    ("王^明", "王^明明", false), ("김^민", "김^민준", false),
   ])
   func spellingsOfOneNameAgree(one: String, other: String, agree: Bool) {
     let traits = [one, other].map { PatientTraits(name: $0, birthDate: "", sex: "") }

@@ -258,6 +258,20 @@ import Testing
     await site.stop()
   }
 
+  @Test(arguments: [("Berg^Lena", true), ("Conrad^Mia", false)])
+  func filesThatNameATwinAreNotHandedOver(name: String, isRefused: Bool) async throws {
+    try await allowLinks()
+    let session = try await site.logIn(by: site.link())
+    site.daemons.state.withLock {
+      $0.entries[0].metadata?.dicom?.patientID = "ID-2"
+      $0.entries[0].metadata?.dicom?.patientName = "Berg^Mia"
+      $0.entries[0].patient = PatientRecord(aliases: [PatientAlias(id: "ID-2", name: name)])
+    }
+    let detail = await ask(by: session).json.string("detail") ?? ""
+    #expect(detail.contains("another patient") == isRefused)
+    await site.stop()
+  }
+
   @Test func filesThatNameAStrangerAreNotHandedOver() async throws {
     try await allowLinks()
     let session = try await site.logIn(by: site.link())

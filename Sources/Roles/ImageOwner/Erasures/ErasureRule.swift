@@ -101,7 +101,10 @@ struct ErasureRule {
     // A stored patient who has just these values, and was not erased, is somebody else.
     let isStored = !draft.rows(withToken: tokens.exact).isEmpty
     if isStored, erasure(of: same) == nil, try await wasStored(before: latest) { return nil }
-    let exact = erasure(of: isStored ? [named.exact] : same)
+    // Tokens lack the middle name, so those of a stored twin equal those of the erased one.
+    var mayBeTwin = isStored && PatientTraits(patient).name.exceedsKey
+    if mayBeTwin { mayBeTwin = try await wasStored(before: latest) }
+    let exact = mayBeTwin ? nil : erasure(of: isStored ? [named.exact] : same)
     if let exact, case .stated(let day?) = dating, day.number < exact.westernDay {
       return RPCError(
         .instanceErased, "\(title(exact)) has erased the patient of the earlier study \(study)")

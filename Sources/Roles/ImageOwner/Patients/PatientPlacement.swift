@@ -227,7 +227,13 @@ struct PatientPlacement {
     let isSole = register.studies(of: current) == [study]
     let isUnidentified = record.confirmed.map { PatientTraits($0) }
       .allSatisfy { $0.id.isEmpty || $0.isUnidentified }
-    if let old, PatientMatch.keepsPerson(from: old, to: stated), record.add(stated) {
+    let isRenamed = target == nil && old.map { PatientMatch.renames($0, to: stated) } == true
+    let mayBeKept = old.map { PatientMatch.keepsPerson(from: $0, to: stated) } == true
+    if let old,
+      PatientMatch.provesPerson(
+        from: old, to: stated, of: record, joining: target.flatMap { register[$0] }, isSole: isSole),
+      record.add(stated)
+    {
       if let target { try await merge.merge(current, into: target) }
       let hasObjected = PatientTraits(old).id.isEmpty && draft.isWithheld(study)
       let id = try await give(study, to: target ?? current, isPresent: true)
@@ -237,13 +243,14 @@ struct PatientPlacement {
         try register.assign(other, to: id)
       }
       try await PatientObjections(register).extend(around: id, hasObjected: hasObjected)
-    } else if isSole, isUnidentified {
-      // The id of an emergency may be given out again, so it does not go on to name the person.
+    } else if isSole, isUnidentified || mayBeKept && !isRenamed {
+      // The former alias does not go on to name the person: it may be that of a twin, and the id of
+      // an emergency may be given out again.
       let hasObjected = draft.isWithheld(study)
       let id = try await give(study, to: target)
       try await merge.merge(current, into: id, keepsAliases: false)
       try await PatientObjections(register).extend(around: id, hasObjected: hasObjected)
-    } else if isSole, target == nil, let old, PatientMatch.renames(old, to: stated) {
+    } else if isSole, isRenamed {
       register.edit(current) { $0.aliases.removeAll { $0 == old } }
       try await give(study, to: current, isPresent: true)
     } else {

@@ -10,30 +10,16 @@ public struct PatientTraits: Hashable, Sendable {
   public var issuer = ""
   public let birthDate: String
   package let sex: String
-  /// The words of the family name and the given name, for each script in which the name is stated.
-  private let names: [Set<String>]
+  package let name: StatedName
   /// Whether the name is one for an emergency patient whom nobody knows, such as John Doe.
-  public let isUnidentified: Bool
+  public var isUnidentified: Bool { name.isUnidentified }
   /// Whether the name is one for a newborn, which twins can share.
-  package let isOfNewborn: Bool
+  package var isOfNewborn: Bool { name.isOfNewborn }
 
   public init(name: String, birthDate: String, sex: String) {
     self.birthDate = Patient.birthDate(from: birthDate)
     self.sex = ["F", "M"].first { $0 == sex.uppercased() } ?? ""
-    let scripts = name.split(separator: "=").map(Self.words).filter { !$0.isEmpty }
-    isUnidentified = scripts.contains { Placeholders.isForEmergency(name: $0) }
-    isOfNewborn = scripts.contains(where: Placeholders.isForNewborn)
-    // Devices without umlauts write Mueller for Müller.
-    names = scripts.map { Set($0.map(Self.withoutUmlauts)) }
-  }
-
-  /// Returns the word without each "e" that follows "a", "o" or "u".
-  private static func withoutUmlauts(_ word: String) -> String {
-    var last: Character?
-    return word.filter { letter in
-      defer { last = letter }
-      return letter != "e" || last != "a" && last != "o" && last != "u"
-    }
+    self.name = StatedName(name)
   }
 
   public init(_ alias: PatientAlias) {
@@ -49,13 +35,13 @@ public struct PatientTraits: Hashable, Sendable {
   }
 
   /// The name in a form that is equal for its usual spellings; empty if it is unknown.
-  public var nameKey: String { names.first?.sorted().joined(separator: " ") ?? "" }
+  public var nameKey: String { name.key }
 
   /// The issuer in a form that is equal for its usual spellings; empty if it is unknown.
   public var issuerKey: String { Patient.id(from: issuer).uppercased() }
 
   /// The number of known values among name, birth date and sex.
-  public var knownCount: Int { [names.isEmpty, birthDate.isEmpty, sex.isEmpty].count { !$0 } }
+  public var knownCount: Int { [name.isEmpty, birthDate.isEmpty, sex.isEmpty].count { !$0 } }
 
   /// Returns which values of the two contradict each other, such as "names", or nil.
   ///
@@ -77,7 +63,7 @@ public struct PatientTraits: Hashable, Sendable {
 
   /// Returns those of birth date, name and sex that contradict each other.
   package func personalDifferences(from other: Self) -> [String] {
-    let isOtherName = !names.isEmpty && !other.names.isEmpty && !hasName(of: other)
+    let isOtherName = !name.isEmpty && !other.name.isEmpty && !hasName(of: other)
     return (differs(in: \.birthDate, from: other) ? ["birth dates"] : [])
       + (isOtherName ? ["names"] : []) + (differs(in: \.sex, from: other) ? ["sexes"] : [])
   }
@@ -97,29 +83,12 @@ public struct PatientTraits: Hashable, Sendable {
   }
 
   /// Whether both state a name, and these agree. One of them may lack words, or have initials.
-  package func hasName(of other: Self) -> Bool {
-    func abbreviates(_ short: Set<String>, _ long: Set<String>) -> Bool {
-      // An initial must not stand for a word that both names have.
-      let rest = long.subtracting(short)
-      return short.subtracting(long).allSatisfy { word in
-        word.count == 1 && word.allSatisfy(\.isLetter) && rest.contains { $0.hasPrefix(word) }
-      }
-    }
-    return names.contains { own in
-      other.names.contains { abbreviates(own, $0) || abbreviates($0, own) }
-    }
-  }
-
-  private static func words(of name: Substring) -> [String] {
-    let parts = name.split(separator: "^", omittingEmptySubsequences: false).prefix(2)
-    let words = Word.all(in: parts.joined(separator: " ")).map(\.text)
-    return words.allSatisfy { Patient.id(from: $0).isEmpty } ? [] : words
-  }
+  package func hasName(of other: Self) -> Bool { name.agrees(with: other.name) }
 }
 
 /// The ids and names that hospitals give to many people. ``Patient/id(from:)`` does not have them,
 /// because stored ids and objections depend on its list.
-private enum Placeholders {
+enum Placeholders {
   private static let emergencies = [
     "trauma", "polytrauma", "schockraum", "notfall", "notaufnahme", "emergency", "urgence",
     "urgencia", "unknown", "unidentified", "unbekannt", "inconnu", "desconocido", "johndoe",

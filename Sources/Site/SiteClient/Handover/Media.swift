@@ -269,11 +269,13 @@ extension FileEntry {
     if stated.isUnidentified || stated.id.isEmpty && stated.nameKey.isEmpty { return false }
     if isSplitOff { return true }
     let own = patient.aliases.filter { !$0.isUnconfirmed }.map(PatientTraits.init)
-    // Under one Patient ID, a single other value is a correction.
+    // Under one Patient ID, a single other value is a correction. Another given name may be that of
+    // a twin.
     return !own.isEmpty
       && !own.contains {
         $0.difference(from: stated, isStrict: false) == nil
           || $0.hasID(of: stated) && $0.personalDifferences(from: stated).count == 1
+            && !$0.name.hasOtherGivenName(than: stated.name)
       }
   }
 }
