@@ -7,6 +7,7 @@ import Messages
 import RPC
 import Similarity
 import SiteMessages
+import SiteRules
 import Words
 
 /// The stored pictures with which a site takes part in a campaign for a head of findings: one of
@@ -24,7 +25,7 @@ struct FindingExamples: HeadContribution {
   var pictureCount: Int { learned.count }
   var moments: [Float] { sums?.moments ?? [] }
 
-  /// Collects the pictures from the owner's records. Withheld patients are left out.
+  /// Collects the pictures from the owner's records, as far as the gate admits them.
   init(for question: HeadQuestion, at owner: ImageOwner) async throws {
     self.question = question
     let encoders = owner.models.encoders.all
@@ -87,12 +88,10 @@ struct FindingExamples: HeadContribution {
       report.unlabelled += 1
       return false
     }
-    if view.isWithheld {
-      report.withheld += 1
-      return false
-    }
-    guard try await draft.owner.admitsToTraining(view.picturedFiles, in: view, .background()) else {
-      report.held += 1
+    if let refusal = try await draft.owner.findings.refusalForCampaigns(
+      of: view.picturedFiles, in: view, .background())
+    {
+      if refusal == .withheld { report.withheld += 1 } else { report.held += 1 }
       return false
     }
     let example = FindingExample(

@@ -7,6 +7,7 @@ import Messages
 import RPC
 import Similarity
 import SiteMessages
+import SiteRules
 
 /// What a site gives to a campaign for a head of labels or of findings.
 protocol HeadContribution: Sendable {
@@ -35,7 +36,7 @@ struct HeadExamples: HeadContribution {
   var moments: [Float] { HeadSums(pictures, classes: classes).moments }
   var sources: [[UInt8]] { Set(pictures.map(\.patient)).flatMap { names[$0] ?? [] } }
 
-  /// Collects the labelled pictures from the owner's records. Withheld patients are left out.
+  /// Collects the labelled pictures from the owner's records, as far as the gate admits them.
   init(for head: HeadQuestion, at owner: ImageOwner) async throws {
     classes = head.classes.count
     let encoders = owner.models.encoders.all
@@ -65,12 +66,12 @@ struct HeadExamples: HeadContribution {
             continue
           }
           names[found[0].patient, default: []] += Self.names(in: view, record)
-          if view.isWithheld {
-            report.withheld += UInt64(found.count)
-          } else if try await owner.admitsToTraining(view.picturedFiles, in: view, .background()) {
-            pictures += found
-          } else {
-            report.held += UInt64(found.count)
+          switch try await owner.findings.refusalForCampaigns(
+            of: view.picturedFiles, in: view, .background())
+          {
+          case nil: pictures += found
+          case .withheld: report.withheld += UInt64(found.count)
+          default: report.held += UInt64(found.count)
           }
         }
         return pictures.count < most

@@ -1,3 +1,4 @@
+import Base
 import Messages
 import SiteMessages
 
@@ -19,6 +20,8 @@ package enum Gate {
 
   /// What the gate knows about some files of one series.
   package struct Case: Sendable {
+    /// The file in question, if it is only one.
+    package var file: FileID?
     package var isWithheld: Bool
     /// Whether the files have a form that may leave the site.
     package var hasSharedForm: Bool
@@ -97,18 +100,38 @@ package enum Gate {
   }
 
   package static func decide(_ files: Case, for purpose: Purpose) -> Result<Permit, Refusal> {
-    if purpose == .care { return .success(Permit(isOnlyForCare: files.isWithheld)) }
+    if purpose == .care { return .success(Permit(files, isOnlyForCare: files.isWithheld)) }
     if files.isWithheld { return .failure(.withheld) }
-    guard purpose == .research else { return .success(Permit(isOnlyForCare: false)) }
+    guard purpose == .research else { return .success(Permit(files, isOnlyForCare: false)) }
     if !files.staysAtSite.isEmpty { return .failure(.staysAtSite(files.staysAtSite)) }
     if files.hasOutdatedForm { return .failure(.outdatedForm) }
     switch boxesToPaint(in: files) {
     case .failure(let refusal) where files.hasSharedForm || refusal != .unchecked:
       return .failure(refusal)
     case .success(let boxes) where files.hasSharedForm:
-      return .success(Permit(isOnlyForCare: false, boxes: boxes))
+      return .success(Permit(files, isOnlyForCare: false, boxes: boxes))
     default: return .failure(.noSharedForm)
     }
+  }
+
+  /// A model that learns from stored files.
+  package enum Learner: Sendable {
+    /// A model that stays at the site, such as a head of findings in the user's daemon.
+    case site
+    /// A model or a sum that other sites get.
+    case campaign
+  }
+
+  /// Decides whether a model may learn from files. It takes their pixels as they are, so files that
+  /// would leave only with painted boxes are refused.
+  package static func decide(_ files: Case, for learner: Learner) -> Result<Permit, Refusal> {
+    var unpainted = files
+    unpainted.paints = false
+    // Synthetic pixels show nobody.
+    if case .unchecked = files.pixels, files.declared != nil {
+      return decide(unpainted, for: .browsing)
+    }
+    return decide(unpainted, for: learner == .site ? Purpose.browsing : .research)
   }
 
   private static func boxesToPaint(in files: Case) -> Result<[ReviewBox], Refusal> {
@@ -149,12 +172,15 @@ package enum Gate {
 
 /// The proof that the gate has admitted some files. Only ``Gate/decide(_:for:)`` makes one.
 package struct Permit: Sendable {
+  /// The file that the gate was asked about, or nil if the question named no single file.
+  package let file: FileID?
   /// Whether no other purpose admits the files. No cache may keep them then.
   package let isOnlyForCare: Bool
   /// The boxes that must be painted before any pixels leave.
   package let boxes: [ReviewBox]
 
-  fileprivate init(isOnlyForCare: Bool, boxes: [ReviewBox] = []) {
+  fileprivate init(_ files: Gate.Case, isOnlyForCare: Bool, boxes: [ReviewBox] = []) {
+    file = files.file
     self.isOnlyForCare = isOnlyForCare
     self.boxes = boxes
   }

@@ -45,7 +45,8 @@ import Testing
     let paula = try await fixture.study(2, of: person("Roth^Maria^Paula", id: "2"))
     let misfiled = try await fixture.study(3, of: person("Roth^Maria"))
     try await fixture.study(3, of: person("Roth^Maria", id: "2"))
-    #expect(try await fixture.parents(of: [luisa, misfiled]) == [luisa.patientID, paula.patientID])
+    #expect(
+      try await fixture.parents(of: [luisa, misfiled]) == [luisa.patientID, paula.patientID])
   }
 
   @Test(arguments: ["Lind^Mia", "Lind^Lena^Marie"], [true, false])

@@ -24,8 +24,7 @@ import Testing
     "tear 17.III.26", "glioma 260317", "20260317", "22298007", "KX731004", "cyst 731 004 12",
     "A12.JOHN", "Q U I S T", "tear\u{1B}", "cyst ２０２６", "ICD:Quist",
   ]) func namesDatesAndIDsWaitForAnApproval(value: String) {
-    #expect(!Diagnosis.mayLeave(value, isApproved: false))
-    #expect(Diagnosis.mayLeave(value, isApproved: true))
+    #expect(!Diagnosis.isKnown(value))
   }
 
   @Test func anApprovalCoversOtherCasesAndSpaces() {

@@ -31,6 +31,36 @@ import Testing
     }
   }
 
+  @Test func aCampaignLearnsOnlyFromWhatLeavesUnpainted() {
+    func refusals(_ files: Gate.Case) -> [Gate.Refusal?] {
+      [Gate.Learner.site, .campaign].map {
+        if case .failure(let refusal) = Gate.decide(files, for: $0) { refusal } else { nil }
+      }
+    }
+    let real = FileMetadata()
+    let synthetic = FileMetadata(burntInText: true, isSynthetic: true)
+    let box = ReviewBox(region: PictureRegion(width: 4, height: 4))
+    var painted = Gate.Case(real, isWithheld: false, pixels: .found(.init(painted: [box])))
+    painted.paints = true
+    #expect(refusals(painted) == [nil, .pixels([.text])])
+    #expect(refusals(.init(real, isWithheld: false)) == [nil, .unchecked])
+    #expect(refusals(.init(real, isWithheld: false, pixels: .found(.init()))) == [nil, nil])
+    #expect(refusals(.init(synthetic, isWithheld: false)) == [nil, nil])
+    for files in [real, synthetic] {
+      #expect(refusals(.init(files, isWithheld: true)) == [.withheld, .withheld])
+    }
+  }
+
+  @Test func anApprovalLetsADiagnosisLeaveUnlessItNamesThePatient() {
+    let patient = [FileMetadata(dicom: DicomAttributes(patientName: "Albers^Anna"))]
+    func verdicts(_ value: String) -> [Gate.DiagnosisVerdict] {
+      [false, true].map { Gate.decide(diagnosis: value, of: patient, isApproved: $0) }
+    }
+    #expect(verdicts("glioma") == [.leaves, .leaves])
+    #expect(verdicts("Zwackelmann lesion") == [.needsApproval, .leaves])
+    #expect(verdicts("glioma of Anna") == [.namesPatient, .namesPatient])
+  }
+
   @Test func aFindingDecidesWhatLeavesAndWhatIsPainted() {
     let box = ReviewBox(region: PictureRegion(width: 4, height: 4))
     func verdict(_ file: FileFinding, _ accepted: Set<Gate.PixelRisk> = [], paints: Bool = true)

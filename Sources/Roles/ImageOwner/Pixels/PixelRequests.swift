@@ -77,21 +77,9 @@ extension ImageOwner {
         held.append(true)
         continue
       }
-      held.append(try await !admitsToTraining([id], in: view, context))
+      held.append(try await findings.refusalForCampaigns(of: [id], in: view, context) != nil)
     }
     return held
-  }
-
-  /// Whether models may learn from these files as they are, because nothing paints them.
-  func admitsToTraining(_ files: [FileID], in view: CaseView, _ context: CallContext) async throws
-    -> Bool
-  {
-    guard view.needsFindings else { return !view.isWithheld }
-    let known = try await findings.findings(for: files, in: view, context)
-    return !files.isEmpty
-      && files.allSatisfy {
-        (try? Gate.decide(view.gateCase(of: $0, known), for: .research).get()) != nil
-      }
   }
 
   /// The part of the exclusions' version that follows the gate. It also changes every ten minutes,

@@ -6,8 +6,8 @@ import RPC
 import SiteMessages
 import SiteRules
 
-/// Decides which diagnoses of a row of labels leave the site, and keeps the rows that list those
-/// that need an approval (docs/design/review.md#diagnoses).
+/// Asks the gate which diagnoses of a row of labels leave the site, and keeps the rows that list
+/// those that need an approval (docs/design/review.md#diagnoses).
 struct DiagnosisSharing {
   let draft: Draft
 
@@ -39,13 +39,13 @@ struct DiagnosisSharing {
     let verdicts = try await verdicts(loading: listed.map(RowName.unknownDiagnoses(in:)))
     for name in names {
       guard let subject = Subject(name.id) else { continue }
-      let naming = namingValues(of: subject)
+      let patient = patientNames(of: subject)
       // A patient's row is not listed, so the undo of an approval would not reach it.
       let approvals = subject.level == .patient ? [:] : verdicts
       var content = draft[name].content
       content.shareDiagnoses { value in
         let isApproved = approvals[draft.naming.token(ofDiagnosis: value)] == .release
-        return !naming.contains(value) && Diagnosis.mayLeave(value, isApproved: isApproved)
+        return Gate.decide(diagnosis: value, of: patient, isApproved: isApproved) == .leaves
       }
       draft[name].content = content
     }
@@ -55,23 +55,24 @@ struct DiagnosisSharing {
   /// Returns the diagnoses of a subject that wait for an approval, or have needed one.
   func approvableValues(of subject: Subject) -> [String] {
     let row = draft[.labels(subject)]
-    let naming = namingValues(of: subject)
-    return row.content.namesPatient ? [] : row.unknownDiagnoses.filter { !naming.contains($0) }
+    if row.content.namesPatient { return [] }
+    let patient = patientNames(of: subject)
+    return row.unknownDiagnoses.filter {
+      Gate.decide(diagnosis: $0, of: patient, isApproved: false) == .needsApproval
+    }
   }
 
-  /// Returns the diagnoses that name the subject's patient. The row's own flag is not enough: an
-  /// undo can bring back one of format 1, and a merge gives the patient further names.
-  private func namingValues(of subject: Subject) -> Set<String> {
-    let values = draft.labels(of: subject).values(of: Label.diagnosis)
-    guard !values.isEmpty, let view = draft.found.objects(of: subject).first?.view else {
-      return []
-    }
+  /// Returns all that names the subject's patient. The row's own flag is not enough: an undo can
+  /// bring back one of format 1, and a merge gives the patient further names.
+  private func patientNames(of subject: Subject) -> [FileMetadata] {
+    guard draft.labels(of: subject)[Label.diagnosis] != nil,
+      let view = draft.found.objects(of: subject).first?.view
+    else { return [] }
     let aliases = view.values(PatientRecord.self).flatMap(\.aliases).map {
       FileMetadata(
         dicom: DicomAttributes(patientID: $0.id, patientName: $0.name, birthDate: $0.birthDate))
     }
-    let files = aliases + [view.summary.common ?? FileMetadata()]
-    return Set(values.filter { value in files.contains { $0.namesPatient(value) } })
+    return aliases + [view.summary.common ?? FileMetadata()]
   }
 
   /// Keeps a word that needs an approval at the site. Daemons of level 1 know only this flag.
@@ -126,7 +127,9 @@ struct DiagnosisVerdicts: Sendable {
 
 extension PlainRow {
   fileprivate var unknownDiagnoses: [String] {
-    content.labels.values(of: Label.diagnosis).filter { !$0.isEmpty && !Diagnosis.isKnown($0) }
+    content.labels.values(of: Label.diagnosis).filter {
+      !$0.isEmpty && Gate.decide(diagnosis: $0, of: [], isApproved: false) == .needsApproval
+    }
   }
 }
 

@@ -17,10 +17,15 @@ final class ApprovedDiagnoses: Sendable {
     let diagnoses = cases.map {
       ($0.labels + $0.fileLabels.flatMap(\.labels)).values(of: Label.diagnosis)
     }
-    var refused = Set(diagnoses.joined()).filter { !Diagnosis.mayLeave($0, isApproved: false) }
+    var refused = Set(diagnoses.joined()).filter {
+      Gate.decide(diagnosis: $0, of: [], isApproved: false) != .leaves
+    }
     if !refused.isEmpty {
       let approved = try await values(by: store)
-      refused = refused.filter { !approved.contains(Diagnosis.normalForm($0)) }
+      refused = refused.filter {
+        let isApproved = approved.contains(Diagnosis.normalForm($0))
+        return Gate.decide(diagnosis: $0, of: [], isApproved: isApproved) != .leaves
+      }
     }
     return diagnoses.map(refused.isDisjoint)
   }

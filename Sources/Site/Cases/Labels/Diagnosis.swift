@@ -6,14 +6,6 @@ import Messages
 /// A diagnosis is free text, and can hold a name or a date. So it leaves by itself only if all its
 /// parts are known.
 public enum Diagnosis {
-  /// Whether a diagnosis may leave. The caller must still ask `FileMetadata.namesPatient`, which
-  /// also holds against an approval.
-  ///
-  /// - Parameter isApproved: whether a person has approved the value's ``normalForm(_:)``.
-  public static func mayLeave(_ value: String, isApproved: Bool) -> Bool {
-    isApproved || isKnown(value)
-  }
-
   /// Returns the form that all spellings of a value share: in lower case, with single spaces.
   public static func normalForm(_ value: String) -> String {
     value.lowercased().split(whereSeparator: \.isWhitespace).joined(separator: " ")

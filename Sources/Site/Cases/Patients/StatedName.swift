@@ -137,7 +137,9 @@ package struct StatedName: Hashable, Sendable {
   }
 
   private static func ordinal(_ word: String) -> String? {
-    if let short = ["junior": "jr", "jnr": "jr", "senior": "sr", "snr": "sr"][word] { return short }
+    if let short = ["junior": "jr", "jnr": "jr", "senior": "sr", "snr": "sr"][word] {
+      return short
+    }
     let known = ["jr", "sr", "i", "ii", "iii", "iv", "v", "a", "b", "c", "d"]
     return known.contains(word) || word.contains(where: \.isNumber) ? word : nil
   }

@@ -33,6 +33,7 @@ extension CaseView {
       summary.common, isWithheld: joined.isWithheld, hasSharedForm: !isLeftOut,
       pixels: joined.isOwn ? findings?.pixels(of: file) ?? .unchecked : .admitted,
       accepted: accepted ?? joined.accepted(for: summary.common, findings?.check))
+    known.file = file
     // Summary pictures and training take only the pixels of originals.
     if joined.keys.own != nil { known.hasOutdatedForm = false }
     return known

@@ -49,6 +49,18 @@ package final class FindingsSource: Sendable {
     }
   }
 
+  /// Returns why the gate keeps one of these files from the learning of a campaign, or nil.
+  package func refusalForCampaigns(of files: [FileID], in view: CaseView, _ context: CallContext)
+    async throws -> Gate.Refusal?
+  {
+    let known = try await findings(for: files, in: view, context)
+    for file in files.isEmpty ? [nil] : files.map(Optional.some) {
+      let verdict = Gate.decide(view.gateCase(of: file, known), for: .campaign)
+      if case .failure(let refusal) = verdict { return refusal }
+    }
+    return nil
+  }
+
   /// Whether the cluster's level allows rows of findings.
   package func keepsRows(_ context: CallContext) async throws -> Bool {
     let last = level.withLock { $0 }
