@@ -14,6 +14,9 @@ struct PACSHabits {
   var matchesRanges = true
   /// It finds nothing in a range of dates with an end before this date.
   var earliestDate = ""
+  /// Says whether it answers a question for studies with success and no match. The arguments are
+  /// the number of days that the question covers, or nil without dates, and its true matches.
+  var hides: @Sendable (_ days: Int?, _ matches: Int) -> Bool = { _, _ in false }
   /// The instances that it gets with the next list of instances.
   var lateGrowth: [DataSet] = []
   /// Turns the true number of related entities into the stated one.
@@ -61,7 +64,13 @@ extension Hospital {
     let habits = state.habits
     let level = keys.short(.level)
     let tag = ["STUDY": DicomTag.studyUID, "SERIES": .seriesUID][level] ?? .instanceUID
-    let found = Dictionary(grouping: matches(keys)) { $0.short(tag) }.sorted { $0.key < $1.key }
+    var found = Dictionary(grouping: matches(keys)) { $0.short(tag) }.sorted { $0.key < $1.key }
+    if level == "STUDY", keys.string(.studyUID) == nil {
+      let ends = keys.string(.studyDate)?.split(separator: "-", omittingEmptySubsequences: false)
+        .map { CalendarDay(String($0))?.number }
+      let days = ends.map { ($0.last! ?? 1 << 20) - ($0.first! ?? -1 << 20) + 1 }
+      if habits.hides(days, found.count) { found = [] }
+    }
     let isCut = found.count > habits.limit.matches
     let sent = found.prefix(isCut && habits.refusesLongLists ? 0 : habits.limit.matches)
     change {

@@ -213,7 +213,7 @@ extension Hospital {
 
   /// Compares the recent days, and finishes a round over the past.
   @discardableResult
-  fileprivate func round() async -> MirrorStatus {
+  func round() async -> MirrorStatus {
     _ = await mirror.compareRecent()
     while case .busy = await mirror.comparePast() {}
     return mirror.status

@@ -33,6 +33,13 @@ struct MirrorCalendar: Sendable {
       uniqueKeysWithValues: days.compactMap { day, one in day.map { ($0, Int(one.studies)) } })
   }
 
+  /// The days from the first to the last one with studies, or all days if none is known.
+  var span: ClosedRange<Int> {
+    let known = studies.filter { $0.value > 0 }.keys
+    return
+      (known.min() ?? PACSStudy.allDays.lowerBound)...(known.max() ?? PACSStudy.allDays.upperBound)
+  }
+
   /// The earliest day that the running round has compared, or nil between rounds.
   var reachedDay: Int? {
     get { PACSStudy.day(of: progress.reachedDate) }

@@ -28,6 +28,8 @@ final class PACSMirror: Sendable {
     var calendar: MirrorCalendar
     var shown = MirrorStatus()
     var habits: ListingHabits?
+    /// A doubt of the habits with which the last round has listed. Only a new round ends it.
+    var doubt: String?
     var problems: [Job: (text: String, since: Timestamp, count: Int)] = [:]
     var recentRounds = 0
     /// When the next round begins. A start begins one, because the archive may have been restored.
@@ -109,6 +111,8 @@ final class PACSMirror: Sendable {
       let (last, round) = state.withLock {
         ($0.calendar.progress.comparedAtMilliseconds, $0.recentRounds)
       }
+      // An empty PACS may have got its first study.
+      if state.withLock({ $0.habits?.doubt != nil }) { _ = try await comparison(relearns: true) }
       // After an outage, the days since the last comparison are recent too.
       let first = Self.recent(at: last == 0 ? began : min(last, began)).lowerBound
       let days = first...Self.recent(at: began).upperBound
@@ -173,6 +177,11 @@ final class PACSMirror: Sendable {
     if let day = state.retries.popLast() { return .retry(day) }
     let now = Instant.now
     let recent = Self.recent(at: Runtime.clock.wallMilliseconds())
+    if state.calendar.reachedDay == nil, state.doubt != nil, state.habits?.doubt == nil {
+      state.doubt = nil
+      state.sweep = nil
+      state.nextRound = now
+    }
     if let reached = state.calendar.reachedDay ?? (now >= state.nextRound ? Int.max : nil) {
       let last = min(reached - 1, PACSStudy.allDays.upperBound)
       guard last >= PACSStudy.allDays.lowerBound else { return .undated }
@@ -254,8 +263,11 @@ final class PACSMirror: Sendable {
       comparison.habits = habits
       comparison.habits.assumesKnownCharacters = false
     } else {
-      try await comparison.learnHabits()
-      state.withLock { [habits = comparison.habits] in $0.habits = habits }
+      try await comparison.learnHabits(in: state.withLock { $0.calendar.span })
+      state.withLock { [habits = comparison.habits] in
+        $0.habits = habits
+        $0.doubt = habits.doubt ?? $0.doubt
+      }
     }
     return comparison
   }
@@ -311,6 +323,9 @@ final class PACSMirror: Sendable {
         listing.studies.map(\.uid), known?.gaps ?? listing.gaps, known?.round ?? round,
         $0.givesCounts
       )
+    }
+    if let doubt = state.withLock({ $0.doubt }) {
+      listing.gaps.append(ListingGap(day: nil, text: doubt))
     }
     let isTrusted =
       calendar.days[nil]?.hasWrongCounts == false && !isDue && !calendar.hasManyWrongCounts

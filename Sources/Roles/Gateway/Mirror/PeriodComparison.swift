@@ -71,7 +71,10 @@ struct PeriodComparison: Sendable {
     comparison.trustsMemory = request.kind != .fetch
     comparison.returnsUIDs = request.kind == .list
     comparison.readsContent = request.readsContent
-    try await comparison.learnHabits()
+    try await comparison.learnHabits(in: days)
+    if let doubt = comparison.habits.doubt {
+      try await report([], [ListingGap(day: nil, text: doubt)])
+    }
     let studies = try await comparison.count(days)
     try await send(ComparePacsReply(expectedStudies: UInt64(studies.values.reduce(0, +))))
     let parts = days.divided(by: studies, atMost: Comparison.studiesInPart)

@@ -57,8 +57,12 @@ struct Comparison: Sendable {
   // MARK: Listing
 
   /// Learns how the PACS cuts its lists. This must precede the first list.
-  mutating func learnHabits() async throws {
-    habits = try await PACSLink.with(remote, hours: hours, StudyLister.habits)
+  ///
+  /// - Parameter period: the days on which studies are expected.
+  mutating func learnHabits(in period: ClosedRange<Int> = PACSStudy.allDays) async throws {
+    habits = try await PACSLink.with(remote, hours: hours) {
+      try await StudyLister.habits(of: $0, in: period)
+    }
   }
 
   /// Returns the number of studies on each day.

@@ -14,6 +14,10 @@ struct ListingHabits: Sendable {
   var cancelsCutLists = false
   /// The most days for which a range is known to find its studies.
   var widestRange = Int.max
+  /// Why no empty list of this PACS can be believed, or nil if they can.
+  var doubt: String?
+  /// The earliest day on which it has listed a study.
+  var earliestDay: Int?
   /// The keys by which it was last searched for studies without a date.
   var sweptKeys: [TextKey] = []
   /// The ASCII characters that it has listed in each key, as bits.
@@ -84,6 +88,8 @@ final class StudyLister {
   private static let firstAllowance = 20_000
   private static let sampleSize = 2000
   static let maximumMatches = 20_000_000
+  /// The most matches that are read of a question that only tests the PACS.
+  static let trialMatches = 10_000
   /// The length from which a list that cannot be divided counts as cut without further evidence.
   private static let shortestLimit = 5
 
@@ -97,19 +103,13 @@ final class StudyLister {
 
   // MARK: Whole lists
 
-  /// Asks for all studies once, to learn how long a list can be.
-  static func habits(of link: PACSLink) async throws -> ListingHabits {
+  /// Asks for all studies once, to learn how long a list can be, and then tries ranges of dates.
+  ///
+  /// - Parameter period: the days on which studies are expected.
+  static func habits(of link: PACSLink, in period: ClosedRange<Int>) async throws -> ListingHabits {
     let lister = StudyLister(link, ListingHabits()) { _ in }
-    let answer = try await lister.ask(PACSStudy.keys, atMost: 10_000)
-    if let witness = answer.sample.first(where: { $0.day != nil }), let day = witness.day {
-      // A PACS may answer a range that it finds too wide, or any range, with no match.
-      for reach in [PACSStudy.allDays.count, 1830, 183, 15, 3, 1, 0] {
-        let days = ((day - reach)...(day + reach)).clamped(to: PACSStudy.allDays)
-        lister.habits.widestRange = days.count
-        let around = try await lister.ask(dated: days, PACSStudy.keys, atMost: 10_000)
-        if lister.mayBeCut(around) || around.marks.contains(witness.uid.hashValue) { break }
-      }
-    }
+    let all = try await lister.ask(PACSStudy.keys, atMost: trialMatches)
+    try await RangeTrial(lister: lister, period: period).run(after: all)
     return lister.habits
   }
 
@@ -142,12 +142,35 @@ final class StudyLister {
   /// only in this way. It uses two keys, because such a study may lack a Patient ID too.
   func sweep() async throws {
     let undated = try await undatedByRange()
+    var known = Answer()
+    if let day = habits.earliestDay {
+      known = try await ask(dated: day...day, PACSStudy.keys, atMost: Self.trialMatches)
+    }
     var all = try await ask(PACSStudy.keys)
-    guard mayBeCut(all) else { return }
+    guard mayBeCut(all) else {
+      if known.marks.isSubset(of: all.marks), all.count > 0 || habits.longest == 0 { return }
+      return try await sweep(hidden: all, lacking: known)
+    }
     all.marks.formUnion(undated.marks)
     let found = try await resolve(all, PACSStudy.keys, by: Divider.texts + [.date], twice: true)
     habits.sweptKeys = found.keys
     if !found.isWhole { gaps.insert(ListingGap(day: nil, text: cutText)) }
+  }
+
+  /// Searches a PACS whose list of all studies has ended with success, but lacks known ones.
+  private func sweep(hidden answer: Answer, lacking known: Answer) async throws {
+    var all = answer
+    all.failure = .cancelled
+    all.sample += known.sample.filter { !answer.marks.contains($0.uid.hashValue) }
+    all.marks.formUnion(known.marks)
+    let found = try await resolve(all, PACSStudy.keys, by: Divider.texts, twice: true)
+    habits.sweptKeys = found.keys
+    // A PACS that hides wide ranges too may do the same with any pattern.
+    if found.isWhole, !known.marks.isEmpty, habits.widestRange >= PACSStudy.allDays.count { return }
+    let text =
+      "the PACS hides studies from a question without dates, so it may have undated ones that no"
+      + " question finds; allow such questions there, or compare without undated studies"
+    gaps.insert(ListingGap(day: nil, text: text))
   }
 
   private var cutText: String {
@@ -181,7 +204,7 @@ final class StudyLister {
     return answer
   }
 
-  private func ask(
+  func ask(
     dated days: ClosedRange<Int>, _ keys: DataSet, atMost count: Int = StudyLister.maximumMatches
   ) async throws -> Answer {
     try await ask(keys.with(.studyDate, days.dateRange), atMost: count)
@@ -201,6 +224,7 @@ final class StudyLister {
       }
       answer.marks.insert(study.uid.hashValue)
       if answer.sample.count < Self.sampleSize { answer.sample.append(study) }
+      if let day = study.day { habits.earliestDay = min(day, habits.earliestDay ?? day) }
       if seen.insert(study.uid.hashValue).inserted { allowance += 20 }
       for key in TextKey.allCases {
         habits.characters[key, default: 0] |= key.value(of: study).utf8.reduce(0) { $0 | 1 << $1 }
@@ -293,7 +317,8 @@ final class StudyLister {
     var waiting = ranges
     while let days = waiting.popLast() {
       guard days.count <= habits.widestRange else {
-        waiting += days.divided(at: [])
+        waiting += stride(from: days.lowerBound, through: days.upperBound, by: habits.widestRange)
+          .map { [width = habits.widestRange] in $0...min($0 + width - 1, days.upperBound) }
         continue
       }
       let answer = try await ask(dated: days, keys)

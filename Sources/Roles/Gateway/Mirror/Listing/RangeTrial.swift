@@ -1,0 +1,86 @@
+import Base
+import Dicom
+
+/// Learns how wide a range of dates may be. A PACS may answer a question that it finds too wide
+/// with success and no match, so an empty list counts only after a known study has tested its
+/// width.
+struct RangeTrial {
+  private typealias Days = ClosedRange<Int>
+
+  let lister: StudyLister
+  /// The days on which studies are expected.
+  let period: ClosedRange<Int>
+
+  /// The days before and after a known study that are tried, the most first.
+  private static let reaches = [PACSStudy.allDays.count, 1830, 183, 15, 3, 1, 0]
+  /// The widths of the ranges in which a first study is sought, and their number in a row.
+  private static let searches = [
+    (days: 3650, count: 6), (days: 365, count: 40), (days: 28, count: 120), (days: 7, count: 26),
+    (days: 1, count: 31),
+  ]
+
+  /// Sets the lister's widest range, or its doubt.
+  ///
+  /// - Parameter all: the answer to the question for all studies.
+  func run(after all: StudyLister.Answer) async throws {
+    if let witness = all.sample.first(where: { $0.day != nil }) {
+      return try await measure(with: witness)
+    }
+    let dated = try await ask(PACSStudy.allDays)
+    guard dated.count == 0, dated.failure == nil else { return }
+    guard let witness = try await search(), let day = witness.day else {
+      guard all.count == 0 else { return }
+      lister.habits.doubt =
+        "the PACS lists no study for any range of dates that was tried; if it is not empty, let"
+        + " it show its studies to this gateway, or begin the period on a day that has some"
+      return
+    }
+    try await measure(with: witness)
+    // One side of the study may have few others. A PACS that answers there limits the number of
+    // matches and not the width, so any busy day may look empty.
+    let ends = PACSStudy.allDays
+    for side in [min(ends.lowerBound, day)...day, day...max(ends.upperBound, day)]
+    where try await ask(side).count > 0 {
+      lister.habits.doubt =
+        "the PACS answers with no match if a list is too long, so no empty answer shows that it"
+        + " lacks studies; raise its limit for C-FIND"
+    }
+  }
+
+  private func measure(with witness: PACSStudy) async throws {
+    guard let day = witness.day else { return }
+    for reach in Self.reaches {
+      let days = ((day - reach)...(day + reach)).clamped(to: PACSStudy.allDays)
+      // A limit may count months or years, whose lengths differ.
+      let usable = days == PACSStudy.allDays ? days.count : days.count * 9 / 10
+      lister.habits.widestRange = max(1, usable)
+      let around = try await ask(days)
+      if lister.mayBeCut(around) || around.marks.contains(witness.uid.hashValue) { return }
+    }
+  }
+
+  /// Returns a dated study from ever narrower ranges, which begin today and at the period's ends.
+  private func search() async throws -> PACSStudy? {
+    let all = PACSStudy.allDays
+    // The hospital's today may be tomorrow in UTC.
+    let today = Int(Runtime.clock.wallMilliseconds() / 86_400_000) + 1
+    var ranges = period == all ? [] : [period]
+    for (width, count) in Self.searches {
+      for offset in stride(from: 0, to: width * count, by: width) {
+        var firsts = [today - offset - width + 1]
+        if period.upperBound < today { firsts.append(period.upperBound - offset - width + 1) }
+        if period.lowerBound > all.lowerBound { firsts.append(period.lowerBound + offset) }
+        ranges += firsts.map { $0...($0 + width - 1) }.filter(all.overlaps)
+      }
+    }
+    for days in ranges {
+      let dated = try await ask(days.clamped(to: all)).sample.filter { $0.day != nil }
+      if let latest = dated.max(by: { $0.day ?? 0 < $1.day ?? 0 }) { return latest }
+    }
+    return nil
+  }
+
+  private func ask(_ days: Days) async throws -> StudyLister.Answer {
+    try await lister.ask(dated: days, PACSStudy.keys, atMost: StudyLister.trialMatches)
+  }
+}
