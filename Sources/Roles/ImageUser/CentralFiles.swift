@@ -1,4 +1,5 @@
 import Base
+import BoundedCache
 import Catalogue
 import ImagePipeline
 import Messages
@@ -18,12 +19,11 @@ struct CentralFiles: Sendable {
   }
 
   /// The file ids that the masters have given. Objects never change, so an entry stays true.
-  private let ids = Locked<[Place: FileID]>([:])
+  private let ids = Locked(BoundedCache<Place, FileID>(maximumCount: 500_000))
   /// The end of the pause after a timeout, so that a list of many pages does not wait for each
   /// page.
   private let pausedUntil = Locked(Instant.now)
 
-  private static let maximumIDs = 500_000
   private static let callsAtOnce = 8
   private static let pauseAfterTimeout = Duration.seconds(60)
 
@@ -32,10 +32,7 @@ struct CentralFiles: Sendable {
   func completed(_ rows: [SeriesRow], _ access: CaseAccess) async -> [SeriesRow] {
     let places = rows.compactMap(\.unnamedCentral).filter { access.admits($0.entry) }.map(
       Place.init)
-    let unknown = ids.withLock { ids in
-      if ids.count > Self.maximumIDs { ids = [:] }
-      return places.filter { ids[$0] == nil }
-    }
+    let unknown = ids.withLock { ids in places.filter { ids.use($0) == nil } }
     if !unknown.isEmpty, !access.isOffline, pausedUntil.withLock({ $0 <= .now }) {
       await withTaskGroup(of: Void.self) { group in
         group.addTask { await learn(unknown, access) }
@@ -66,7 +63,7 @@ struct CentralFiles: Sendable {
           let id = try? await access.user.listing.id(
             ofFile: place.number, in: place.object,
             maximumAgeMilliseconds: access.maximumAgeMilliseconds, access.context)
-          if let id { ids.withLock { $0[place] = id } }
+          if let id { ids.withLock { _ = $0.insert(id, for: place) } }
         }
       }
     }

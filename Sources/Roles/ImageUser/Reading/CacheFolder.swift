@@ -1,4 +1,5 @@
 import Base
+import BoundedCache
 import Glibc
 
 /// Sealed parts of objects in a folder of bounded size (docs/design/cache.md#the-folder).
@@ -29,39 +30,57 @@ final class CacheFolder: Sendable {
   private struct Folder {
     var sizes: [Name: Int] = [:]
     var bytes = 0
-    var lastUse: UInt64 = 0
     var isViewed = false
   }
 
   private struct State {
-    var folders: [ObjectID: Folder] = [:]
+    /// The folders have no fixed capacity, because the free space of the disk changes.
+    var folders = BoundedCache<ObjectID, Folder>()
     var objects: [FileID: ObjectID] = [:]
     /// Invariant: `folders` has each of its entries.
     var recent = RecentEntries()
-    var usage = Usage()
-    var uses: UInt64 = 0
+    var hits: UInt64 = 0
+    var misses: UInt64 = 0
     var pausedUntil = Instant.now
 
     mutating func set(_ name: Name, bytes: Int) {
-      var folder = folders.removeValue(forKey: name.object) ?? Folder()
-      let growth = bytes - (exchange(&folder.sizes[name], with: bytes) ?? 0)
-      folder.bytes += growth
-      usage.bytes += growth
+      var folder = folders.remove(name.object) ?? Folder()
+      folder.bytes += bytes - (exchange(&folder.sizes[name], with: bytes) ?? 0)
       if name.part == CacheFolder.viewedMark { folder.isViewed = true }
-      folders[name.object] = folder
+      folders.insert(folder, for: name.object, sizeBytes: folder.bytes)
       recent.remove(name)
       if let file = name.file { objects[file] = name.object }
-      use(name.object)
     }
 
     mutating func hit(_ object: ObjectID) {
-      usage.hits += 1
-      use(object)
+      hits += 1
+      folders.use(object)
     }
 
-    mutating func use(_ object: ObjectID) {
-      uses += 1
-      folders[object]?.lastUse = uses
+    /// Evicts the least recently used objects, and returns them. If unviewed objects take more than
+    /// a quarter of the limit, they are evicted before any viewed one.
+    mutating func makeRoom(for size: Int, below limit: Int, keeping kept: ObjectID?) -> [ObjectID] {
+      guard folders.sizeBytes + size > limit else { return [] }
+      var unviewed = folders.values.reduce(size) { $0 + ($1.isViewed ? 0 : $1.bytes) }
+      // The margin saves counting again for the next entries.
+      let target = limit - limit / 64 - size
+      var evicted = folders.shrink(toBytes: target) { object, folder in
+        guard object != kept, !folder.isViewed || unviewed <= limit / 4 else { return false }
+        if !folder.isViewed { unviewed -= folder.bytes }
+        return true
+      }
+      if folders.sizeBytes + size > limit {
+        evicted += folders.shrink(toBytes: target) { object, _ in object != kept }
+      }
+      for (object, folder) in evicted { forgetEntries(of: folder, object) }
+      return evicted.map(\.key)
+    }
+
+    mutating func forgetEntries(of folder: Folder, _ object: ObjectID) {
+      for name in folder.sizes.keys { recent.remove(name) }
+      for file in folder.sizes.keys.compactMap(\.file) where objects[file] == object {
+        objects[file] = nil
+      }
     }
   }
 
@@ -121,8 +140,10 @@ final class CacheFolder: Sendable {
 
   var isEnabled: Bool { capacityBytes > 0 }
   var isWritable: Bool { isEnabled && state.withLock { $0.pausedUntil <= .now } }
-  var usage: Usage { state.withLock { $0.usage } }
-  var objects: [ObjectID] { state.withLock { Array($0.folders.keys) } }
+  var usage: Usage {
+    state.withLock { Usage(bytes: $0.folders.sizeBytes, hits: $0.hits, misses: $0.misses) }
+  }
+  var objects: [ObjectID] { state.withLock { $0.folders.keys } }
   var files: [FileID] { state.withLock { Array($0.objects.keys) } }
 
   func has(_ object: ObjectID) -> Bool { state.withLock { $0.folders[object] != nil } }
@@ -205,7 +226,7 @@ final class CacheFolder: Sendable {
   ///
   /// - Parameter isWanted: is called in order with removals, so a late entry cannot outlive one.
   func write(_ entries: [Entry], if isWanted: @escaping @Sendable (ObjectID) -> Bool) async {
-    state.withLock { $0.usage.misses += UInt64(entries.count) }
+    state.withLock { $0.misses += UInt64(entries.count) }
     guard isWritable, !entries.isEmpty else { return }
     await writer.run { [self] in
       for entry in entries where isWanted(entry.name.object) {
@@ -219,7 +240,7 @@ final class CacheFolder: Sendable {
   /// Marks the object as viewed, so that the files of an export do not evict it.
   func noteViewed(_ object: ObjectID) {
     guard isWritable, state.withLock({ $0.folders[object]?.isViewed }) == false else { return }
-    state.withLock { $0.folders[object]?.isViewed = true }
+    state.withLock { $0.folders.update(object) { $0.isViewed = true } }
     writer.submit { [self] in
       if has(object) { store(Name(object: object, part: Self.viewedMark), sizeBytes: 0) { _ in } }
     }
@@ -252,32 +273,15 @@ final class CacheFolder: Sendable {
 
   private func pause() { state.withLock { $0.pausedUntil = .now + Self.pauseAfterFailure } }
 
-  /// Evicts the least recently used objects. If unviewed objects take more than a quarter of the
-  /// limit, they are evicted before any viewed one.
   private func makeRoom(for size: Int, below limit: Int, keeping kept: ObjectID?) {
-    guard usage.bytes + size > limit else { return }
-    let folders = state.withLock { $0.folders }.sorted { $0.value.lastUse < $1.value.lastUse }
-    var unviewed = folders.reduce(size) { $0 + ($1.value.isViewed ? 0 : $1.value.bytes) }
-    for sparesViewed in [true, false] {
-      // The margin saves sorting again for the next entries.
-      for (object, folder) in folders
-      where object != kept && usage.bytes + size > limit - limit / 64 {
-        if sparesViewed, folder.isViewed, unviewed > limit / 4 { continue }
-        if !folder.isViewed { unviewed -= folder.bytes }
-        drop(object)
-      }
-      if usage.bytes + size <= limit { return }
+    for object in state.withLock({ $0.makeRoom(for: size, below: limit, keeping: kept) }) {
+      try? Runtime.disk.removeTree("\(path)/\(object)")
     }
   }
 
   private func drop(_ object: ObjectID) {
     state.withLock { state in
-      guard let folder = state.folders.removeValue(forKey: object) else { return }
-      state.usage.bytes -= folder.bytes
-      for name in folder.sizes.keys { state.recent.remove(name) }
-      for file in folder.sizes.keys.compactMap(\.file) where state.objects[file] == object {
-        state.objects[file] = nil
-      }
+      if let folder = state.folders.remove(object) { state.forgetEntries(of: folder, object) }
     }
     try? Runtime.disk.removeTree("\(path)/\(object)")
   }

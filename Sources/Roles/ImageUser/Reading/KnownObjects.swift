@@ -1,4 +1,5 @@
 import Base
+import BoundedCache
 import ImagePipeline
 import Messages
 
@@ -20,25 +21,22 @@ struct KnownObjects {
     /// The time at which a viewer has entered each run, by the run's first file.
     var entered: [FileID: Instant] = [:]
     var bytes = 0
-    var lastUse = Instant.now
 
   }
 
   private let site: String
-  private var objects: [ObjectID: Object] = [:]
+  private var objects = BoundedCache<ObjectID, Object>(capacityBytes: 128 << 20)
   /// The object with the own site's copy of each file.
   private var copies: [FileID: ObjectID] = [:]
   /// The object with another site's copy of each file. After any change an id may mean an own copy
   /// instead.
   private var foreignCopies: [FileID: ObjectID] = [:]
-  private var bytes = 0
   /// A counter that rises with each report of changes. Read it before asking the masters.
   private(set) var revision: UInt64 = 0
   private var changes: [ObjectID: UInt64] = [:]
   /// The last revision at which any object may have changed.
   private var lastUnknownChange: UInt64 = 0
 
-  private static let maximumBytes = 128 << 20
   private static let maximumChanges = 10_000
   /// The time for which a run is not read ahead again. A cache that cannot keep a run must not
   /// fetch it for each of its files.
@@ -56,8 +54,8 @@ struct KnownObjects {
   mutating func forget(_ ids: [ObjectID]?) {
     revision += 1
     foreignCopies = [:]
-    for id in ids ?? Array(objects.keys) {
-      remove(id)
+    for id in ids ?? objects.keys {
+      if let object = objects.remove(id) { forgetCopies(in: object, id) }
       changes[id] = revision
     }
     guard ids == nil || changes.count > Self.maximumChanges else { return }
@@ -69,9 +67,7 @@ struct KnownObjects {
     (changes[id] ?? lastUnknownChange) <= earlier
   }
 
-  private mutating func remove(_ id: ObjectID) {
-    guard let object = objects.removeValue(forKey: id) else { return }
-    bytes -= object.bytes
+  private mutating func forgetCopies(in object: Object, _ id: ObjectID) {
     for file in object.files.keys where copies[file] == id { copies[file] = nil }
     for file in object.files.keys { foreignCopies[file] = nil }
   }
@@ -85,10 +81,7 @@ struct KnownObjects {
     let id = views[0].id
     guard isUnchanged(id, since: earlier) else { return }
     let isOwn = views[0].record.site == site
-    var object =
-      objects.removeValue(forKey: id)
-      ?? Object(series: views[0].lineage.series)
-    let before = object.bytes
+    var object = objects.remove(id) ?? Object(series: views[0].lineage.series)
     for view in views {
       var isUsed = isList && object.pages.isEmpty
       for file in view.record.files {
@@ -109,12 +102,8 @@ struct KnownObjects {
       object.pages = views
       object.runs = Self.runs(of: views)
     }
-    bytes += object.bytes - before
-    objects[id] = object
-    guard bytes > Self.maximumBytes else { return }
-    for (id, _) in objects.mapValues(\.lastUse).sorted(by: { $0.value < $1.value })
-    where bytes > Self.maximumBytes / 4 * 3 {
-      remove(id)
+    for (id, evicted) in objects.insert(object, for: id, sizeBytes: object.bytes) {
+      forgetCopies(in: evicted, id)
     }
   }
 
@@ -122,8 +111,7 @@ struct KnownObjects {
 
   mutating func file(_ id: FileID) -> (file: ObjectFile, view: CaseView)? {
     guard let object = copies[id] ?? foreignCopies[id] else { return nil }
-    objects[object]?.lastUse = .now
-    return objects[object]?.files[id]
+    return objects.use(object)?.files[id]
   }
 
   func pages(of id: ObjectID) -> [CaseView]? {
@@ -158,7 +146,7 @@ struct KnownObjects {
       objects[id]?.entered[own.files[0]].map({ $0 + Self.lifeOfVisit <= .now }) ?? true,
       let series = objects[id]?.series
     else { return [] }
-    objects[id]?.entered[own.files[0]] = .now
+    objects.update(id) { $0.entered[own.files[0]] = .now }
     let all = objects.values.filter { $0.series == series }.flatMap(\.runs).sorted {
       ($0.instance, $0.object) < ($1.instance, $1.object)
     }

@@ -1,4 +1,5 @@
 import Base
+import BoundedCache
 import ImagePipeline
 import Messages
 import SiteMessages
@@ -25,22 +26,19 @@ final class OpenFrames: Sendable {
     let id: FileID
     let object: ObjectID
     let kept: Kept
-    let end = Instant.now + OpenFrames.life
 
     var memoryBytes: Int {
       if case .whole(let bytes, _, _, _) = kept { bytes.count } else { LargeFile.memoryBytes }
     }
   }
 
-  /// The open files, the least recently used first.
-  private let entries = Locked<[Entry]>([])
+  private let entries = Locked(
+    BoundedCache<FileID, Entry>(capacityBytes: 256 << 20, maximumCount: 16, lifetime: .seconds(120))
+  )
   /// The files that a call is opening as a whole.
   private let opening = Locked<Set<FileID>>([])
   private let endedOpenings = Broadcast()
 
-  private static let maximumFiles = 16
-  private static let maximumBytes = 256 << 20
-  private static let life = Duration.seconds(120)
   /// The time for which a call waits for another one that opens the same file.
   private static let maximumWait = Duration.seconds(60)
   /// The size from which the frames of a file are located once. A smaller file is parsed for each
@@ -89,7 +87,7 @@ final class OpenFrames: Sendable {
     }
   }
 
-  private func entry(of id: FileID) -> Entry? { entries.withLock { $0.first { $0.id == id } } }
+  private func entry(of id: FileID) -> Entry? { entries.withLock { $0[id] } }
 
   private func openKnown(_ id: FileID, onlyFrames: Bool, _ access: CaseAccess) async throws
     -> Opened?
@@ -171,19 +169,10 @@ final class OpenFrames: Sendable {
 
   private func keep(_ kept: Kept, of file: CaseFile) {
     let entry = Entry(id: file.description.id, object: file.view.id, kept: kept)
-    entries.withLock { entries in
-      entries.removeAll { $0.id == entry.id }
-      entries.append(entry)
-      while entries.count > Self.maximumFiles
-        || entries.dropLast().reduce(0, { $0 + $1.memoryBytes })
-          > max(0, Self.maximumBytes - entry.memoryBytes)
-      {
-        entries.removeFirst()
-      }
-    }
+    entries.withLock { _ = $0.insert(entry, for: entry.id, sizeBytes: entry.memoryBytes) }
   }
 
-  func removeExpired() { entries.withLock { $0.removeAll { $0.end <= .now } } }
+  func removeExpired() { entries.withLock { $0.removeExpired() } }
 
-  func removeAll() { entries.withLock { $0 = [] } }
+  func removeAll() { entries.withLock { $0.removeAll() } }
 }
