@@ -50,13 +50,12 @@ actor LocalTrainer {
     return !exclusions.files.isSubset(of: before)
   }
 
-  /// Records that the campaign learns from these files. Returns whether the masters keep that.
-  func record(_ files: [String], for terms: CampaignTerms) async throws -> Bool {
+  /// Records that the campaign learns from these files.
+  func record(_ files: [String], for terms: CampaignTerms) async throws {
     let new = Set(files).subtracting(recorded)
     let pictures = scan?.pictures.filter { new.contains($0.file) } ?? []
-    guard try await site.owner.record(pictures, for: terms) else { return false }
+    try await site.owner.record(pictures, for: terms)
     recorded.formUnion(new)
-    return true
   }
 
   func stop() async {

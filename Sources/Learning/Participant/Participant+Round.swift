@@ -223,7 +223,6 @@ extension Participant {
     }
     let (answer, moments) = try await site.owner.head(question, pooled: pooled)
     guard answer.obstacle.isEmpty else { throw TrainingError.jobFailed(answer.obstacle) }
-    if !order.isClosing, !answer.isRecorded { try noteUnrecordedRound() }
     if !offered.hasJudged {
       try await link.call(
         FederationMethods.judge, JudgeRequest(campaign: consent.campaign, round: work.round))
@@ -259,7 +258,7 @@ extension Participant {
       result = trained
       delta = ParameterBytes.decode(answer.bulk) ?? []
       // The record comes before the last check, so an erasure finds it or stops the update.
-      if try await !trainer.record(trained.files, for: terms) { try noteUnrecordedRound() }
+      try await trainer.record(trained.files, for: terms)
     }
     if try await trainer.excludesMore() { throw TrainingError.picturesWithdrawn }
     try step(.trained(update: delta, statistics: statistics(result, verdict)))

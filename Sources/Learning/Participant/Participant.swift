@@ -25,7 +25,7 @@ actor Participant {
   private(set) var seed: UInt64
   var record: MembershipStatus
   /// Whether the masters have a record of all pictures that this campaign has learned from.
-  private var isRecorded: Bool
+  private let isRecorded: Bool
   /// The state of the secure sum. Invariant: it equals the saved file (M4).
   private(set) var sum: SumParticipant
   var work = RoundWork()
@@ -218,12 +218,6 @@ actor Participant {
       record.rounds.insert(ParticipantRound(round: round), at: place)
     }
     change(&record.rounds[place])
-  }
-
-  func noteUnrecordedRound() throws {
-    isRecorded = false
-    update(round: work.round) { _ in }
-    try save()
   }
 
   /// Adds the bytes since the last call to the present round.

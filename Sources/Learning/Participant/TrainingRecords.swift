@@ -11,8 +11,8 @@ extension OwnerLink {
   /// The number of pictures in one request. Each has up to five names.
   private static let picturesPerRecord = 150
 
-  /// Records that a model learns from these pictures. Returns whether the masters keep that.
-  func record(_ pictures: [PictureIdentity], for terms: CampaignTerms) async throws -> Bool {
+  /// Records that a model learns from these pictures.
+  func record(_ pictures: [PictureIdentity], for terms: CampaignTerms) async throws {
     let sorted = pictures.sorted { $0.file < $1.file }
     for start in stride(from: 0, to: sorted.count, by: Self.picturesPerRecord) {
       let part = sorted[start...].prefix(Self.picturesPerRecord)
@@ -20,29 +20,28 @@ extension OwnerLink {
         patients: Set(part.flatMap { $0.patients.prefix(4) }).map { Array($0.utf8) },
         instances: part.map { Array($0.instance.utf8) }.filter { !$0.isEmpty },
         fileDigests: part.compactMap { [UInt8](hex: $0.file) }.filter { $0.count == 32 })
-      guard try await record(terms, names) else { return false }
+      try await record(terms, names)
     }
-    return true
   }
 
   /// - Parameter names: nil if the pictures are not known.
-  fileprivate func record(_ terms: CampaignTerms, _ names: ExclusionQuestion?) async throws -> Bool
-  {
+  fileprivate func record(_ terms: CampaignTerms, _ names: ExclusionQuestion?) async throws {
     let record = TrainingRecord(
       campaign: terms.name, termsDigest: terms.digest, isHead: terms.head != nil, pictures: names)
-    return try await ask(about: .record(record), timeout: .seconds(60)).isRecorded
+    _ = try await ask(about: .record(record), timeout: .seconds(60))
   }
 }
 
 extension SiteTraining {
-  /// Reports the campaigns that have had rounds without a record: at level 1, or with the former
-  /// version. Every receipt of the site names them.
+  /// Reports the campaigns for whose rounds an earlier version has kept no record. Every
+  /// receipt of the site names them.
   func reportUnrecordedCampaigns() async throws {
     for stored in (try? records()) ?? [] where !stored.isRecorded {
       guard stored.status?.rounds.contains(where: \.declined.isEmpty) == true,
         let terms = try? CampaignTerms(parsing: stored.terms), !reported.contains(terms.digest)
       else { continue }
-      if try await site.owner.record(terms, nil) { reported.insert(terms.digest) }
+      try await site.owner.record(terms, nil)
+      reported.insert(terms.digest)
     }
   }
 }

@@ -67,7 +67,8 @@ public final class ImageOwner: Sendable {
   let recodings = Locked<[ObjectID?: UInt8]>([:])
   /// The ids of objects that cannot be decoded. Re-coding does not try them again.
   let unreadable = Locked<Set<ObjectID>>([])
-  let imports = Locked(ImportState.impossible)
+  /// Whether the last lookup has shown imported erasures. An upload without a lookup needs that.
+  let hasImports = Locked(false)
   let diagnosisVerdicts = Locked<DiagnosisVerdicts?>(nil)
   private let knownNaming = Locked<SiteNaming?>(nil)
   private let status: NodeStatus
@@ -94,7 +95,7 @@ public final class ImageOwner: Sendable {
     self.pseudonymises = pseudonymises
     self.takesSynthetic = takesSynthetic
     pixelEye = Locked(PixelEye(readers, textDetector))
-    findings = FindingsSource(site: identity.site, keys: keys, master: master, readers: readers)
+    findings = FindingsSource(site: identity.site, keys: keys, master: master)
     self.headApproval = headApproval
     self.audit = audit
     alarms = ChangeAlarms(audit: audit)

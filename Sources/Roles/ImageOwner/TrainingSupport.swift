@@ -17,9 +17,9 @@ extension ImageOwner {
     case .head(let question): try await answer(question, call)
     case .record(let record):
       call.context.audit(detail: "a record for the campaign \(record.campaign.prefix(63))")
-      let isRecorded = try await TrainingLedger(owner: self, context: call.context)
+      try await TrainingLedger(owner: self, context: call.context)
         .record(record, names: record.pictures.map(names))
-      try await call.send(TrainingAnswer(isRecorded: isRecorded))
+      try await call.send(TrainingAnswer())
     }
   }
 
@@ -101,7 +101,7 @@ extension ImageOwner {
     }
     guard question.wantsMoments else { return try await call.send(TrainingAnswer(head: report)) }
     let sums = try await compute { ParameterBytes.encode(examples.moments) }
-    report.isRecorded = try await TrainingLedger(owner: self, context: call.context).record(
+    try await TrainingLedger(owner: self, context: call.context).record(
       TrainingRecord(campaign: question.campaign, termsDigest: question.termsDigest, isHead: true),
       names: examples.sources)
     // An erasure that has come before the record does not name this head.

@@ -33,8 +33,6 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The file is a summary picture of similar cases that SFMedIR itself has made. It shows other
   /// patients, so it is never stored.
   case ownAnswer
-  /// The daemons of level 1 could not open the named value.
-  case needsUpgrade(String)
 
   public var description: String {
     switch self {
@@ -42,7 +40,6 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
     case .fileTooLarge(let size, let maximum):
       "the file has \(size) bytes; the limit is \(maximum)"
     case .unusableLabels(let why), .unusableUID(let why): why
-    case .needsUpgrade(let what): "\(what) can be stored only after 'sfmedir admin upgrade'"
     case .keyMissing(let name, 0): "this node has no key \(name)"
     case .keyMissing(let name, let version): "this node has no key \(KeyID(name, version))"
     case .sealBroken(let what):
@@ -64,7 +61,6 @@ extension PipelineError: RPCErrorConvertible {
     case .fileTooLarge: RPCError(.fileTooLarge, description)
     case .unusableLabels: RPCError(.unusableLabels, description)
     case .unusableUID: RPCError(.damagedObject, description)
-    case .needsUpgrade: RPCError(.levelTooLow, description)
     case .keyMissing: RPCError(.keyMissing, description)
     case .sealBroken: RPCError(.sealBroken, description)
     case .malformedRecord: RPCError(.malformedRecord, description)

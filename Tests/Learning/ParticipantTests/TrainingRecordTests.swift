@@ -1,6 +1,7 @@
 import Base
 import Campaigns
 import ImageTestSupport
+import LearningMessages
 import Messages
 import RPC
 import SiteMessages
@@ -47,15 +48,18 @@ import Testing
     }
   }
 
-  @Test func aCampaignWithARoundAtLevel1IsNamedInEveryReceipt() async throws {
+  @Test func aStoredCampaignWithoutARecordIsNamedInEveryReceipt() async throws {
     try await ParticipantFixture.run { site in
-      let master = site.owner.network.master
-      master.alter(MasterCloudMethods.lookup) { $0.level = 1 }
-      site.trainer.state.withLock { $0.trained = ["c"] }
       site.offer(try site.order(1))
       try await site.wait(for: .trained)
-      master.alter(MasterCloudMethods.lookup) { $0.level = 2 }
-      try await site.restart()
+      var earlier = try #require(await site.training.records().first)
+      earlier.isRecorded = false
+      earlier.status?.rounds = [ParticipantRound(round: 1)]
+      let files = ParticipantFiles(
+        in: site.folder.path("federation"),
+        campaign: CampaignID(prefixOf: [UInt8](repeating: 8, count: 16)))
+      try files.prepare()
+      try files.save(earlier)
       try await site.training.reportUnrecordedCampaigns()
       let found = try await learners(of: store(1, at: site.owner).id, at: site.owner)
       #expect(found == [name(of: site) + ", perhaps: its pictures were not recorded"])

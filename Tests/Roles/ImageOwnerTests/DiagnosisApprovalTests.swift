@@ -138,21 +138,18 @@ import Testing
     #expect(try await leaving(stored) == [Self.rare])
   }
 
-  @Test func belowLevelTwoAnUnknownWordStaysAndTheUpgradeExaminesAllRows() async throws {
-    fixture.state(level: 1)
+  @Test func theUpgradeExaminesTheDiagnosesOfFormatOne() async throws {
     let values = ["glioma", "meniscal tear", "Zwackelmann", "tear of Anna Albers"]
     var stored: [StoreReply] = []
-    for (number, value) in values.enumerated() { stored.append(try await store(number + 1, value)) }
-    func all() async throws -> [String] {
-      var all: [String] = []
-      for one in stored { all += try await leaving(one) }
-      return all
+    for (number, value) in zip(1..., values) {
+      let file = slice(number, Person.anna.with([.studyUID: "1.8.\(number)"])).file()
+      let labels = [Label(key: Label.diagnosis, value: value)]
+      stored.append(try await fixture.storeInFormatOne(file, labels: labels, into: "research"))
     }
-    #expect(try await all() == ["glioma"])
-    #expect(await refusalOf { _ = try await listed() }?.reason == .levelTooLow)
-    fixture.state(level: 2)
     try await Backfill.reports.pass(at: fixture.owner)
-    #expect(try await all() == ["glioma", "meniscal tear"])
+    var all: [String] = []
+    for one in stored { all += try await leaving(one) }
+    #expect(all == ["glioma", "meniscal tear"])
     #expect(try await listed().map(\.value) == ["Zwackelmann"])
   }
 

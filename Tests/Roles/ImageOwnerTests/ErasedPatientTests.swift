@@ -271,10 +271,8 @@ import Testing
   }
 
   @Test func theErasedStudyOfAStrangerLeavesNoNameInAConfusedPatientsRow() async throws {
-    fixture.state(level: 1)
-    try await fixture.store(file(1, [.patientName: "Brandt^Bernd"]))
-    let her = try await fixture.store(file(2))
-    fixture.state(level: 2)
+    try await fixture.storeInFormatOne(file(1, [.patientName: "Brandt^Bernd"]))
+    let her = try await fixture.storeInFormatOne(file(2))
     #expect(await fixture.isErasureRefused(.id(her.patientID)))
     #expect(try await textOfAllRows().contains("Albers"))
     var order = ErasureOrder(subjectIDs: [her.studyID])

@@ -183,7 +183,7 @@ extension OwnerFixture {
     #expect(try await areHeld(single) == [false])
   }
 
-  @Test func aHoldNeedsAnOfficerAReasonAndTheSecondLevel() async throws {
+  @Test func aHoldNeedsAnOfficerAndAReason() async throws {
     let study = try await fixture.study(1, of: .anna)
     let hold = try await fixture.hold(.id(study.studyID))
     let release = RetentionRequest(act: .release(hold.id.hex))
@@ -196,7 +196,5 @@ extension OwnerFixture {
       let refusal = await refusalOf { try await fixture.hold(.id(study.studyID), because: reason) }
       #expect(refusal?.code == .invalidArgument)
     }
-    fixture.state(level: 1)
-    #expect(await refusalOf { try await fixture.hold(.patient("200")) }?.reason == .levelTooLow)
   }
 }

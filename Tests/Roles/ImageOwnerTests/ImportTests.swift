@@ -170,9 +170,4 @@ import Testing
     #expect(try await statuses("accession,report\nA1,(none)\nA3,(none)") == [.changed, .unmatched])
     #expect(try await waiting() == ["A2"])
   }
-
-  @Test func atLevelOneAnEarlyReportIsNamedAndNotAcknowledged() async throws {
-    fixture.state(level: 1)
-    #expect(try await statuses(result("A1", "Effusion.")) == [.unmatched])
-  }
 }

@@ -1,6 +1,5 @@
 import Base
 import Cases
-import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
@@ -11,6 +10,7 @@ import TestSupport
 import Testing
 
 @testable import ImageOwner
+@testable import ImagePipeline
 
 @Suite(.calls, .teardown) struct LongReportTests {
   private let fixture: OwnerFixture
@@ -61,26 +61,18 @@ import Testing
     #expect(kept.hasPrefix(text) && kept.hasSuffix(Label.reportHeadMark))
   }
 
-  @Test func atLevelOneAFileIsStoredWithACutTextThatTheJobCompletes() async throws {
-    fixture.state(level: 1)
-    let document = try await fixture.store(report(text))
-    let cut = try #require(await reports(of: document.fileID).first)
-    #expect(cut.utf8.count <= Label.cutReportBytes && cut.hasSuffix(Label.reportHeadMark))
-    #expect(try await rows(of: ReportPart.rowType) == 0)
-    fixture.state(level: 2)
+  @Test func theJobCompletesATextThatFormatOneHasCut() async throws {
+    let cut = text.shortened(toBytes: 4000) + Label.reportHeadMark
+    let document = try await fixture.storeInFormatOne(report(text).file()) { file in
+      var edition = ReportEdition(id: "1.2.3.90", status: .ofFile)
+      edition.isPartial = true
+      file.description.identity?.metadata?.labels = [
+        Label(key: Label.report, value: cut, edition: edition)
+      ]
+    }
+    #expect(try await reports(of: document.fileID) == [cut])
     try await Backfill.reports.passUnlessEnded(at: fixture.owner)
     #expect(try await reports(of: document.fileID) == [text])
-  }
-
-  @Test func aTextThatWasCutJustBeforeTheUpgradeIsCompletedByItsUpload() async throws {
-    fixture.state(level: 1)
-    try await fixture.race(at: MasterCloudMethods.putObject) { [fixture, text] in
-      try await fixture.store(report(text))
-    } with: {
-      fixture.state(level: 2)
-      try await Backfill.reports.passUnlessEnded(at: fixture.owner)
-    }
-    #expect(try await reports(of: fixture.listed()[0].fileID) == [text])
   }
 
   @Test func theJobMarksNoPatientAfterItsFirstCompletePass() async throws {

@@ -258,22 +258,11 @@ import Testing
   // MARK: Format 1
 
   @Test func peopleWhomFormatOneHasConfusedAreProposedForASplit() async throws {
-    fixture.state(level: 1)
-    let her = try await fixture.study(1, of: Person.anna.with([.issuer: "OWN"]))
-    try await fixture.study(2, of: .anna)
-    let other = try await fixture.study(3, of: Person.anna.with([.issuer: "SEASIDE"]))
+    let her = try await fixture.studyInFormatOne(1, of: Person.anna.with([.issuer: "OWN"]))
+    try await fixture.studyInFormatOne(2, of: .anna)
+    let other = try await fixture.studyInFormatOne(3, of: Person.anna.with([.issuer: "SEASIDE"]))
     #expect(other.patientID == her.patientID)
     #expect(try await fixture.doubts(of: her.patientID) == [.mixed])
-    #expect(await fixture.isErasureRefused(.id(her.patientID)))
-    let early = await refusalOf { try await fixture.decide(.split, [other.studyID]) }
-    #expect(early?.message.contains("upgrade") == true)
-    let rows = fixture.master.requests(MasterCloudMethods.putObject).flatMap {
-      $0.commit?.rows ?? []
-    }
-    #expect(!rows.contains { $0.kind == .typed })
-    #expect(fixture.master.calls(MasterCloudMethods.commit) == 0)
-
-    fixture.state(level: 2)
     #expect(try await PatientRegister.job.pass(at: fixture.owner) == 0)
     #expect(try await fixture.doubtful() == [her.patientID])
     #expect(await fixture.isErasureRefused(.id(her.patientID)))
@@ -287,20 +276,21 @@ import Testing
 
   @Test(arguments: [[.patientID: "101"], [.birthDate: "19580717"]] as [Person])
   func anErasureAdoptsTheHalvesOfFormatOne(correction: Person) async throws {
-    fixture.state(level: 1)
-    let old = try await fixture.study(1, of: .anna)
-    try await fixture.study(2, of: .anna)
-    let new = try await fixture.study(2, of: Person.anna.with(correction))
-    fixture.state(level: 2)
+    let old = try await fixture.studyInFormatOne(1, of: .anna)
+    let new = try await fixture.studyInFormatOne(2, of: Person.anna.with(correction))
+    // A corrected study has kept the consent of its former Patient ID.
+    let former = try fixture.owner.naming.consentToken("100").bytes
+    try await fixture.network.site().change(RowName(.study, new.studyID), .store) {
+      if !$0.facts.consents.contains(former) { $0.facts.consents.append(former) }
+    }
     #expect(await fixture.isErasureRefused(.id(new.patientID)))
     #expect(try await fixture.doubtful() == [old.patientID, new.patientID])
   }
 
   @Test func aStrangerWhoseStudyIsErasedLeavesTheRow() async throws {
-    fixture.state(level: 1)
-    let her = try await fixture.study(1, of: .anna)
-    let other = try await fixture.study(2, of: Person.anna.with([.patientName: "Brandt^Berta"]))
-    fixture.state(level: 2)
+    let her = try await fixture.studyInFormatOne(1, of: .anna)
+    let other = try await fixture.studyInFormatOne(
+      2, of: Person.anna.with([.patientName: "Brandt^Berta"]))
     try await PatientRegister.job.pass(at: fixture.owner)
     try await fixture.network.erase([other.studyID])
     try await PatientRegister.review(at: fixture.owner)
@@ -310,17 +300,13 @@ import Testing
   }
 
   @Test func anUploadAdoptsAPatientOfFormatOne() async throws {
-    fixture.state(level: 1)
-    let her = try await fixture.study(1, of: Person.anna.with([.issuer: "OWN"]))
-    let picture = try await fixture.store(
+    let her = try await fixture.studyInFormatOne(1, of: Person.anna.with([.issuer: "OWN"]))
+    let picture = try await fixture.storeInFormatOne(
       TestImages.png(), labels: [Label(key: "patient", value: "100")])
-    fixture.state(level: 2)
     let ids = try await fixture.erasedIDs(.patient("100"))
     #expect(Set(ids) == [her.patientID, picture.patientID])
-    fixture.state(level: 1)
-    let him = try await fixture.study(2, of: Person.bernd.with([.issuer: "OWN"]))
+    let him = try await fixture.studyInFormatOne(2, of: Person.bernd.with([.issuer: "OWN"]))
     try await fixture.remove(him.studyID)
-    fixture.state(level: 2)
     let stranger = try await fixture.study(3, of: Person.bernd.with([.issuer: "SEASIDE"]))
     #expect(stranger.patientID != him.patientID)
     #expect(

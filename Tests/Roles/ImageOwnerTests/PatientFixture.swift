@@ -95,9 +95,4 @@ extension OwnerFixture {
       throw failure.error
     }
   }
-
-  /// Makes the master state this level in its lookups, so that the owner writes that format.
-  func state(level: UInt32) {
-    master.alter(MasterCloudMethods.lookup) { $0.level = level }
-  }
 }

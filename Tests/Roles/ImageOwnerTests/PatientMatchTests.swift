@@ -128,9 +128,10 @@ import Testing
     try await fixture.study(1, of: .anna, otherID: "INSURED-1")
     try await fixture.study(2, of: .anna, otherID: "INSURED-1")
     try await fixture.study(3, of: .bernd)
-    #expect(fixture.master.calls(MasterCloudMethods.lookup) == 3)
+    // An owner's first change also asks for the cluster's level.
+    #expect(fixture.master.calls(MasterCloudMethods.lookup) == 4)
     #expect(fixture.master.calls(MasterCloudMethods.putObject) == 3)
-    #expect(fixture.master.allCalls == 6)
+    #expect(fixture.master.allCalls == 7)
   }
 
   @Test(arguments: [[:], [.sex: "M"], [.birthDate: "19911120"]] as [Person])

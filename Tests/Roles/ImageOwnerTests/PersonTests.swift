@@ -22,9 +22,12 @@ import Testing
 
   /// Stores a study of its own with the Patient ID P-4711, unless the values have another one.
   @discardableResult
-  private func study(_ number: Int, _ values: [DicomTag: String] = [:]) async throws -> StoreReply {
-    let own: [DicomTag: String] = [.studyUID: "1.8.\(number)", .accession: "A\(number)"]
-    return try await fixture.store(slice(number, own.merging(values) { $1 }))
+  private func study(_ number: Int, _ values: Person = [:], inFormatOne: Bool = false) async throws
+    -> StoreReply
+  {
+    if inFormatOne { return try await fixture.studyInFormatOne(number, of: values) }
+    let own: Person = [.studyUID: "1.8.\(number)", .accession: "A\(number)"]
+    return try await fixture.store(slice(number, own.with(values)))
   }
 
   @discardableResult
@@ -66,14 +69,13 @@ import Testing
     arguments: [
       (DicomTag.patientName, "Albers^Anna", "Brandt^Bernd"), (.sex, "F", "M"),
       (.issuer, "OWN", "SEASIDE"), (.birthDate, "19580714", "19911120"),
-    ], [UInt32(1), 2])
+    ], [true, false])
   func strangersUnderOneIDAreNeitherErasedNorRemoved(
-    values: (DicomTag, String, String), level: UInt32
+    values: (DicomTag, String, String), isOld: Bool
   ) async throws {
     let (tag, hers, his) = values
-    fixture.state(level: level)
-    let her = try await study(1, [tag: hers])
-    let him = try await study(2, [tag: his])
+    let her = try await study(1, [tag: hers], inFormatOne: isOld)
+    let him = try await study(2, [tag: his], inFormatOne: isOld)
     var names: [SubjectTarget.Name] = [.patient("P-4711")]
     if her.patientID == him.patientID { names.append(.id(her.patientID)) }
     for name in names {
@@ -93,15 +95,15 @@ import Testing
     #expect(await refusalOf { try await erasedIDs(.patient("P-4711")) }?.reason == .severalPatients)
   }
 
-  @Test(arguments: [UInt32(1), 2]) func missingValuesAndCorrectedNamesSeparateNobody(level: UInt32)
+  @Test(arguments: [true, false]) func missingValuesAndCorrectedNamesSeparateNobody(isOld: Bool)
     async throws
   {
-    fixture.state(level: level)
     let born: [DicomTag: String] = [.birthDate: "19580714"]
-    let first = try await study(1, born.merging([.issuer: "OWN", .sex: "F"]) { $1 })
+    let first = try await study(
+      1, born.merging([.issuer: "OWN", .sex: "F"]) { $1 }, inFormatOne: isOld)
     try await study(2, born.merging([.patientName: "WRONG"]) { $1 })
     try await study(2, born)
-    let bare = try await study(3, [.patientName: ""])
+    let bare = try await study(3, [.patientName: ""], inFormatOne: isOld)
     #expect(try await Set(erasedIDs(.patient("P-4711"))) == [first.patientID, bare.patientID])
   }
 
@@ -117,9 +119,8 @@ import Testing
   }
 
   @Test func neitherALabelNorAShareReachesAStrangerInFormatOne() async throws {
-    fixture.state(level: 1)
-    let her = try await study(1, [.accession: "A"])
-    try await study(2, [.patientName: "BRANDT", .accession: "A"])
+    let her = try await study(1, [.accession: "A"], inFormatOne: true)
+    try await study(2, [.patientName: "BRANDT", .accession: "A"], inFormatOne: true)
     for name: SubjectTarget.Name in [.patient("P-4711"), .id(her.patientID), .accession("A")] {
       let refusal = await refusalOf { try await fixture.label(name, ["diagnosis": "C61"]) }
       #expect(refusal?.reason == .severalPatients)

@@ -63,7 +63,7 @@ import Testing
     let reply = try await fixture.store(
       slice(number, shade: shade.rawValue, own.merging(changes) { $1 }))
     _ = try await PixelChecker(owner: fixture.owner)
-      .check([try #require(SeriesID(reply.seriesID))], isRequested: false)
+      .check([try #require(SeriesID(reply.seriesID))])
     return reply
   }
 
@@ -190,7 +190,7 @@ import Testing
     let late = try await fixture.store(slice(2, model))
     let series = try #require(SeriesID(late.seriesID))
     try await fixture.race(at: MasterCloudMethods.commit) { [fixture] in
-      _ = try await PixelChecker(owner: fixture.owner).check([series], isRequested: false)
+      _ = try await PixelChecker(owner: fixture.owner).check([series])
     } with: {
       try await fixture.decide(.block, first.fileID, scope: .device)
     }

@@ -73,7 +73,7 @@ import Testing
 
   /// Checks as the daemon with the rules does.
   @discardableResult private func check(_ reply: StoreReply) async throws -> Bool {
-    try await !job.check([try #require(SeriesID(reply.seriesID))], isRequested: false).isEmpty
+    try await !job.check([try #require(SeriesID(reply.seriesID))]).isEmpty
   }
 
   private func waiting() async throws -> Int {
@@ -264,23 +264,6 @@ import Testing
     #expect(try await restart() == 0)
     install("eye-2")
     #expect(try await restart() == 2)
-  }
-
-  @Test func atTheFirstLevelDerivedPicturesAreWithdrawnWithoutARow() async throws {
-    fixture.state(level: 1)
-    var ids: [[UInt8]] = []
-    for (number, type) in ["ORIGINAL", "DERIVED"].enumerated() {
-      let file = slice(number, shade: 1, [DicomTag(0x0008, 0x0008, .cs): type]).file()
-      let object = try await TestObject([file], into: "research", isSynthetic: false)
-      try await fixture.network.site().put(object)
-      ids.append(object.fileIDs[0].bytes)
-    }
-    _ = try await work(at: fixture.owner) {
-      try await PixelSurvey(owner: fixture.owner).runAtFirstLevel()
-    }
-    #expect(try await fixture.isShared(ids[0]))
-    #expect(try await !fixture.isShared(ids[1]))
-    #expect(try await fixture.view(ids[0]).check == nil)
   }
 
   @Test func aRequestComesFirstAndOnlyAnUploaderMayNameAPatient() async throws {

@@ -88,7 +88,6 @@ import Testing
 
   @Test func aLonePictureNeedsNoLookupAndNoLaterRows() async throws {
     let fixture = try OwnerFixture()
-    #expect(try await fixture.owner.keepsTypedRows)
     try await fixture.store(TestImages.png())
     #expect(fixture.master.calls(MasterCloudMethods.lookup) == 1)
     for job in [PatientRegister.job, .attributes, .forms] { try await job.pass(at: fixture.owner) }

@@ -24,12 +24,15 @@ import Testing
 
   init() throws { fixture = try OwnerFixture() }
 
-  private func store(_ number: Int, of person: PatientAlias) async throws -> StoreReply {
-    let values: [DicomTag: String] = [
-      .studyUID: "1.8.\(number)", .patientID: person.id, .patientName: person.name,
-      .birthDate: person.birthDate, .issuer: person.issuer,
+  private func values(of person: PatientAlias) -> Person {
+    [
+      .patientID: person.id, .patientName: person.name, .birthDate: person.birthDate,
+      .issuer: person.issuer,
     ]
-    return try await fixture.store(slice(number, values))
+  }
+
+  private func store(_ number: Int, of person: PatientAlias) async throws -> StoreReply {
+    try await fixture.store(slice(number, values(of: person).with([.studyUID: "1.8.\(number)"])))
   }
 
   private func ask(_ question: SpoolQuestion, as role: Role = .gateway) async throws -> SpoolAnswer
@@ -100,10 +103,9 @@ import Testing
   }
 
   @Test func anOrderOfLevel1CoversWhatItsIDsStandFor() async throws {
-    fixture.state(level: 1)
     let order = PendingErasure(
       number: 7, orderedAtMilliseconds: Self.orderedAt, isOfPatients: true,
-      subjectIDs: [try await store(1, of: Self.her).patientID])
+      subjectIDs: [try await fixture.studyInFormatOne(1, of: values(of: Self.her)).patientID])
     #expect(try await fate(order) == .erased)
     #expect(try await fate(order, cameLater: true) == .kept)
     #expect(try await fate(order, of: Self.stranger) == .kept)

@@ -165,11 +165,12 @@ import Testing
 
   @Test func aLonePictureIsLookedUpOnlyIfItWasStoredBefore() async throws {
     #expect(try await !fixture.store(TestImages.png()).existed)
-    #expect(fixture.master.calls(MasterCloudMethods.lookup) == 0)
-    let commit = fixture.master.requests(MasterCloudMethods.putObject).first?.commit
-    #expect(Set(commit?.conditions.map(\.kind) ?? []) == [.study, .series])
-    #expect(try await fixture.store(TestImages.png()).existed)
+    // An owner's first change asks for the cluster's level.
     #expect(fixture.master.calls(MasterCloudMethods.lookup) == 1)
+    let commit = fixture.master.requests(MasterCloudMethods.putObject).first?.commit
+    #expect(Set(commit?.conditions.map(\.kind) ?? []) == [.study, .series, .typed])
+    #expect(try await fixture.store(TestImages.png()).existed)
+    #expect(fixture.master.calls(MasterCloudMethods.lookup) == 2)
     #expect(try await fixture.network.status().files == 1)
   }
 

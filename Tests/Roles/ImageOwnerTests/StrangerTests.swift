@@ -74,11 +74,11 @@ import Testing
   }
 
   @Test func twoPeopleWhoAreSplitOffTogetherStayInDoubt() async throws {
-    fixture.state(level: 1)
-    let her = try await fixture.study(1, of: .anna)
-    let second = try await fixture.study(2, of: Person.anna.with([.patientName: "Brandt^Berta"]))
-    let third = try await fixture.study(3, of: Person.anna.with([.patientName: "Conrad^Clara"]))
-    fixture.state(level: 2)
+    let her = try await fixture.studyInFormatOne(1, of: .anna)
+    let second = try await fixture.studyInFormatOne(
+      2, of: Person.anna.with([.patientName: "Brandt^Berta"]))
+    let third = try await fixture.studyInFormatOne(
+      3, of: Person.anna.with([.patientName: "Conrad^Clara"]))
     let both = try await split(second, third)
     #expect(await fixture.isErasureRefused(.id(both)))
     #expect(try await fixture.erasedIDs(.id(her.patientID)) == [her.patientID])
@@ -124,16 +124,14 @@ import Testing
     #expect(history.contains { $0.change == "patient: 100 -> 200" })
   }
 
-  @Test(arguments: [1, 2] as [UInt32], ["", "TRAUMA"])
-  func aStudyWithoutAnIDNamesItsConsentBeforeAnyObjection(level: UInt32, id: String) async throws {
-    fixture.state(level: level)
+  @Test(arguments: ["", "TRAUMA"])
+  func aStudyWithoutAnIDNamesItsConsentBeforeAnyObjection(id: String) async throws {
     let study = try await fixture.study(1, of: [.patientID: id])
     #expect(try await consents(of: study).contains(ownConsent(of: study)))
   }
 
   @Test func adoptionGivesAnOldStudyWithoutAnIDItsConsent() async throws {
-    fixture.state(level: 1)
-    let study = try await fixture.study(1, of: [.patientID: ""])
+    let study = try await fixture.studyInFormatOne(1, of: [.patientID: ""])
     let committer = Committer(.derive, at: fixture.owner, .background())
     try await committer.attempting { draft in
       try await draft.load([study.studyID], .samples)
@@ -141,7 +139,6 @@ import Testing
       try await committer.commit(draft)
     }
     #expect(try await consents(of: study) == [])
-    fixture.state(level: 2)
     #expect(try await PatientRegister.job.pass(at: fixture.owner) == 0)
     #expect(try await consents(of: study) == [ownConsent(of: study)])
   }

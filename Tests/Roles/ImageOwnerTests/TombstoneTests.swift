@@ -24,10 +24,9 @@ import Testing
     gateway = try fixture.called(by: .gateway, "pacs-1")
   }
 
-  /// Lets the owner see the cluster at this level, and perhaps without its removed copies.
-  private func pretend(level: UInt32 = 2, expired: Bool = false) {
+  /// Lets the owner see the cluster with or without its removed copies.
+  private func pretend(expired: Bool = false) {
     fixture.master.alter(MasterCloudMethods.lookup) { reply in
-      reply.level = min(reply.level, level)
       for at in reply.records.indices where expired {
         reply.records[at].files.removeAll { $0.removedAtMilliseconds > 0 }
       }
@@ -53,14 +52,13 @@ import Testing
     return try await fixture.owner.rows.read(request, .background()).rows.count
   }
 
-  @Test(arguments: [1, 2] as [UInt32])
-  func aReplacedVersionStaysOutAfterItsCopyHasExpired(level: UInt32) async throws {
-    pretend(level: level)
+  @Test(arguments: [true, false])
+  func aReplacedVersionStaysOutAfterItsCopyHasExpired(inFormatOne: Bool) async throws {
     try await fixture.store(left)
     let present = try await fixture.store(right).fileID
+    if inFormatOne { try await fixture.forgetTombstones() }
     #expect(try await gateway.store(left.implicitFile).droppedReason == "InstanceReplaced")
-    pretend()
-    if level == 1 { try await TombstoneFilling(owner: fixture.owner).pass() }
+    if inFormatOne { try await TombstoneFilling(owner: fixture.owner).pass() }
     pretend(expired: true)
     for sender in [fixture, gateway, try fixture.called(by: .web, "web-1")] {
       for file in [left.file(), left.implicitFile, left.compressedWithLoss.file()] {
@@ -108,11 +106,11 @@ import Testing
     #expect(try await fixture.store(right).removedIDs == [first])
   }
 
-  @Test(arguments: [1, 2] as [UInt32])
-  func aRemovedStudyKeepsAlsoUnseenInstancesOfGatewaysOut(level: UInt32) async throws {
-    pretend(level: level)
+  @Test(arguments: [true, false])
+  func aRemovedStudyKeepsAlsoUnseenInstancesOfGatewaysOut(inFormatOne: Bool) async throws {
     let stored = try await fixture.store(all: [slice(1).file(), slice(2).file()])[0]
     let removal = try await fixture.remove(stored.studyID)
+    if inFormatOne { try await fixture.forgetTombstones() }
     let others = [slice(1), slice(3), slice(4, [.seriesUID: "1.7"])]
     for expired in [false, true] {
       if expired {
@@ -133,10 +131,10 @@ import Testing
     #expect(try await fixture.listed().count == 4)
   }
 
-  @Test(arguments: [1, 2] as [UInt32])
-  func theRemovalOfOneFileKeepsOnlyItsInstanceOut(level: UInt32) async throws {
-    pretend(level: level)
+  @Test(arguments: [true, false])
+  func theRemovalOfOneFileKeepsOnlyItsInstanceOut(inFormatOne: Bool) async throws {
     try await fixture.remove(fixture.store(left).fileID)
+    if inFormatOne { try await fixture.forgetTombstones() }
     #expect(try await gateway.store(right).droppedReason == "InstanceRemoved")
     #expect(await gateway.refusal(slice(shade: 2).file())?.reason == .instanceConflict)
     #expect(try await gateway.store(slice(2)).dropped == "")
@@ -144,17 +142,17 @@ import Testing
     #expect(try await gateway.store(left.implicitFile).droppedReason == "InstanceRemoved")
   }
 
-  @Test(arguments: [1, 2] as [UInt32])
-  func anInstanceReturnsWhenItsRejectionNoteIsRemoved(level: UInt32) async throws {
-    pretend(level: level)
+  @Test(arguments: [true, false])
+  func anInstanceReturnsWhenItsRejectionNoteIsRemoved(inFormatOne: Bool) async throws {
     try await gateway.store(all: [slice(1).file(), slice(2).file()])
-    try await fixture.remove(gateway.store(note).fileID)
+    let rejection = try await gateway.store(note)
+    if inFormatOne { try await fixture.forgetTombstones() }
+    try await fixture.remove(rejection.fileID)
     #expect(try await gateway.store(slice(1)).dropped == "")
   }
 
-  @Test(arguments: [1, 2] as [UInt32], [slice().file(), TestImages.png()])
-  func aCommitThatStallsDuringARemovalStoresNothing(level: UInt32, file: [UInt8]) async throws {
-    pretend(level: level)
+  @Test(arguments: [slice().file(), TestImages.png()])
+  func aCommitThatStallsDuringARemovalStoresNothing(file: [UInt8]) async throws {
     try await fixture.race(at: MasterCloudMethods.putObject) {
       let reply = try await fixture.store(file)
       #expect(reply.droppedReason == "InstanceRemoved")
@@ -224,9 +222,8 @@ import Testing
     }
   }
 
-  @Test(arguments: [1, 2] as [UInt32])
-  func randomVersionsRemovalsAndUndosAgreeWithAModel(level: UInt32) async throws {
-    pretend(level: level)
+  @Test(arguments: [true, false])
+  func randomVersionsRemovalsAndUndosAgreeWithAModel(inFormatOne: Bool) async throws {
     let entropy = SeededEntropy.announced()
     func draw(_ count: Int) -> Int { Int(entropy.next() % UInt64(count)) }
     var models = [Model](repeating: Model(), count: 3)
@@ -236,6 +233,7 @@ import Testing
       let at = draw(models.count)
       let former = models[at].present
       let kind = draw(8)
+      if inFormatOne, step == 35 { try await fixture.forgetTombstones() }
       if kind == 0, former != nil {
         last = (try await fixture.remove(files[at]).command, at, former)
         models[at].change(to: nil, .removed)

@@ -146,9 +146,10 @@ import Testing
   @Test func aRepeatedFileNeedsNoFurtherCallAndNoShadow() async throws {
     let files = (1...20).map { slice($0).file() }
     try await fixture.store(all: files)
-    #expect(fixture.master.calls(MasterCloudMethods.lookup) == 1)
-    #expect(try await fixture.store(all: files).allSatisfy(\.existed))
+    // An owner's first change also asks for the cluster's level.
     #expect(fixture.master.calls(MasterCloudMethods.lookup) == 2)
+    #expect(try await fixture.store(all: files).allSatisfy(\.existed))
+    #expect(fixture.master.calls(MasterCloudMethods.lookup) == 3)
     #expect(fixture.master.calls(MasterCloudMethods.listFiles) == 0)
     #expect(fixture.master.calls(MasterCloudMethods.fetchFiles) == 0)
   }

@@ -186,31 +186,6 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func atTheFirstLevelOnlyOriginalSlicesLeave() async throws {
-    fixture.master.alter(MasterCloudMethods.clusterStatus) { $0.level = 1 }
-    // A blank slice cannot pass for a head.
-    func blank(_ file: [UInt8]) throws -> [UInt8] {
-      var set = try DicomObject(file).dataSet
-      set.set(.pixelData, bytes: [UInt8](repeating: 7, count: 1024))
-      return set.file()
-    }
-    let original = try await store([blank(slice(1, patient: 1))])
-    let derived = try await store([blank(slice(1, patient: 2, type: "DERIVED"))])
-    let head = try await store([
-      scan(1, patient: 3, [.bodyPart: "KNEE", .seriesDescription: "", .studyDescription: ""])
-    ])
-    let picture = try await store([TestImages.png()])
-    let rita = try person(.researcher)
-    #expect(await file(original.fileIDs[0], at: rita) != nil)
-    #expect(await file(derived.fileIDs[0], at: rita) == nil)
-    #expect(await file(picture.fileIDs[0], at: rita) == nil)
-    let export = try await Export(.filter(SeriesFilter()), pseudonymised: true, at: rita)
-    let reasons = Dictionary(export.notPseudonymised.map { ($0.fileID, $0.reason) }) { $1 }
-    let all = [original, derived, picture, head].map { reasons[$0.fileIDs[0].bytes] }
-    #expect(all == [nil, .noDetector, .noDetector, .head])
-    await fixture.stop()
-  }
-
   @Test func theSummaryPictureHidesUncheckedCasesAndPaintsText() async throws {
     let unchecked = try await store([scan(2, patient: 2)])
     let named = try await store([scan(3, patient: 3)])

@@ -80,16 +80,4 @@ import Testing
       try labels(["B"], day: 2, withdrawn: "maybe").checkAsChange()
     }
   }
-
-  @Test func level1TakesOnlyWhatItsDaemonsCanOpen() throws {
-    let two = [Label]().changed(by: change("aF1")).changed(by: change("bF1"))
-    #expect(try two.fittingRow(hasTypedRows: true) == two)
-    let long = [Label(key: Label.report, value: "a", textKey: [1], textBytes: 9000)]
-    for labels in [two, long] {
-      let error = #expect(throws: PipelineError.self) { try labels.fittingRow(hasTypedRows: false) }
-      #expect(error?.rpcError.reason == .levelTooLow)
-    }
-    let withdrawn = try two.changed(by: change("aW2")).fittingRow(hasTypedRows: false)
-    #expect(withdrawn.filter(\.isReport).map(\.value) == ["<bF1>"])
-  }
 }

@@ -76,25 +76,25 @@ struct Scenario: ExpressibleByArgument {
   private static func playRandomly() async {
     let archive = await Archive(.random())
     let cluster = archive.cluster
-    await archive.setShared(true, archive.store())
-    await archive.setGranted(true)
     // Each seed leaves some kinds of faults out, so that the others coincide more often (swarm
     // testing).
     let kinds = Fault.allCases.filter { _ in Random.chance(0.5) }
     let upgrade = Upgrade(cluster: cluster)
-    let roundOfUpgrade = Random.number(1...2)
+    // Below the highest level, the first upload is repeated until the upgrade.
+    async let first = archive.store()
+    if cluster.installedLevel < ClusterLevel.highest {
+      async let faults: Void = Fault.inject(2, of: kinds, into: archive)
+      await upgrade.perform()
+      await faults
+    }
+    await archive.setShared(true, first)
+    await archive.setGranted(true)
     for round in 1...2 {
       await withTaskGroup { group in
         group.addTask { await Clinician(archive: archive, site: "main").work(steps: 7) }
         group.addTask { await Clinician(archive: archive, site: "north").work(steps: 2) }
-        group.addTask {
-          if round == roundOfUpgrade { await upgrade.perform() }
-          await Administrator(archive: archive).work(steps: 2)
-        }
-        // A person is a record only from the second level on.
-        if cluster.layout.level == ClusterLevel.highest || round > roundOfUpgrade {
-          group.addTask { await archive.registrar?.work(steps: 6) }
-        }
+        group.addTask { await Administrator(archive: archive).work(steps: 2) }
+        group.addTask { await archive.registrar?.work(steps: 6) }
         group.addTask { await Fault.inject(5, of: kinds, into: archive) }
       }
       if round == 1 { await cluster.skip(days: Random.element([1, 2, 8, 45, 200])!) }

@@ -5,13 +5,13 @@ import Simulator
 /// Brings a cluster from the first level to the highest, as docs/operate/operations.md says.
 ///
 /// The simulator has only this version's code. Masters that support only the first level stand for
-/// the former version, so the run covers the switch and both formats, but no former bug.
+/// the former version, so the run covers the switch and blocks of both formats, but no former
+/// bug.
 struct Upgrade {
   let cluster: Cluster
 
-  /// Does nothing if the cluster began at the highest level.
+  /// Upgrades a cluster that began at the first level.
   func perform() async {
-    guard cluster.installedLevel < ClusterLevel.highest else { return }
     trace("admin", "upgrade")
     trace.count("administration: upgrade")
     cluster.installedLevel = ClusterLevel.highest
@@ -44,9 +44,12 @@ struct Upgrade {
     layout.level = ClusterLevel.first
     let archive = await Archive(layout)
     let upgrade = Upgrade(cluster: archive.cluster)
-    await archive.store(slices: 1)
+    async let waiting = archive.store(slices: 1)
     trace.expect(await archive.cluster.waitUntilHealthy().integer("level") == 1)
+    await scheduler.sleep(for: .seconds(10))
+    trace.expect(await archive.cluster.sfmedir.insist("ls")["series"].isEmpty)
     await upgrade.perform()
+    _ = await waiting
     await Administrator(archive: archive).restore(keyStore: true, masters: true)
     await upgrade.check()
     await archive.store(slices: 1)

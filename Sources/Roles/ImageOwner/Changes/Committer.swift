@@ -37,6 +37,7 @@ struct Committer: Sendable {
 
   /// Runs `body` with a new draft until no other commit comes between its reads and its commit.
   func attempting<Value>(_ body: (Draft) async throws -> Value) async throws -> Value {
+    try await owner.rows.requireLevel(context)
     let backoff = Backoff(first: .milliseconds(2), longest: .milliseconds(200))
     var created: Set<RowName> = []
     for failures in 1...Self.attempts {
@@ -137,7 +138,7 @@ struct Committer: Sendable {
         var commit = sealed
         commit.conditions = conditions
         commit.tokenCounts = tokenCounts
-        if draft.keepsTypedRows { commit.erasedNames = draft.erased.conditions }
+        commit.erasedNames = draft.erased.conditions
         if effects != ChangeEffects() {
           commit.caller = caller
           commit.effects = effects
@@ -149,7 +150,7 @@ struct Committer: Sendable {
         ) { try await send(commit) }
       }
       owner.outdatedSeries.note(rows)
-      if draft.keepsTypedRows { owner.waitingReports.note(rows, storing: record) }
+      owner.waitingReports.note(rows, storing: record)
       owner.pixels.note(rows, takesSynthetic: owner.takesSynthetic)
       try await owner.alarms.note(reply, of: command)
       try await owner.alarms.noteNewPatient(

@@ -20,7 +20,7 @@ extension Draft {
   ///
   /// - Parameter replaced: the number of stored files of the series whose place they take.
   func derive(_ series: SeriesID, adding files: [PreparedFile], replacing replaced: Int) {
-    guard keepsTypedRows, !Attribute.derived.isEmpty else { return }
+    guard !Attribute.derived.isEmpty else { return }
     let name = RowName.derived(series)
     let old: DerivedAttributes? = before(name).value()
     let isMarked = before(name).facts.tokens.contains(DerivedAttributes.mark)
@@ -42,7 +42,6 @@ extension Draft {
   /// Forgets the attributes of each series that loses or regains files, if its files differ. It
   /// also replaces the rows that do not open, because no undo can repair them.
   func outdateDerivedRows() {
-    guard keepsTypedRows else { return }
     let rows = changes
     let drafted = Set(rows.map(\.name))
     for name in damaged.subtracting(drafted) {

@@ -40,12 +40,10 @@ final class Draft {
   private var editedByToken: [[UInt8]: Set<RowName>] = [:]
   private var conditions: Set<RowName> = []
   private var absent: [RowName] = []
-  /// What the masters have under each surveyed name. It stays empty below level 2.
+  /// What the masters have under each surveyed name.
   private(set) var surveys: [[UInt8]: NameSurvey] = [:]
   var patients = PatientWork()
   private var countedTokens: Set<[UInt8]> = []
-  /// The cluster's level, as the last lookup has stated it.
-  private(set) var level = ClusterLevel.first
   var erased = DraftTombstones()
 
   init(at owner: ImageOwner, _ context: CallContext) throws {
@@ -83,7 +81,6 @@ final class Draft {
       erased.add(replies.flatMap(\.erasedNames), for: request.tombstoneNames)
       let records = replies.flatMap(\.records).filter { $0.site == owner.identity.site }
       let rows = records.flatMap(\.rows) + replies.flatMap { $0.consents + $0.typedRows }
-      level = max(ClusterLevel.first, replies.last?.level ?? 0)
       let ring = await owner.keys.ring(opening: rows, at: owner.identity.site)
       let objects = try await compute(sizeBytes: records.count << 14) {
         records.compactMap { FoundObject($0, keys: ring) }
@@ -91,12 +88,12 @@ final class Draft {
       found.add(objects, replies.flatMap(\.matches), for: part)
       for object in objects { stored.merge(object.view?.rows ?? [:]) { known, _ in known } }
       try add(rows, keys: ring)
-      for name in request.surveyedNames where keepsTypedRows { surveys[name] = NameSurvey() }
-      for survey in replies.flatMap(\.surveys) where keepsTypedRows {
-        surveys[survey.name] = survey
+      for name in request.surveyedNames { surveys[name] = NameSurvey() }
+      for survey in replies.flatMap(\.surveys) { surveys[survey.name] = survey }
+      if typedNames.contains(KeptOut.keysRow.id) {
+        let hasImports = before(KeptOut.keysRow).version > 0
+        owner.hasImports.withLock { $0 = hasImports }
       }
-      let state = ImportState(of: self, after: owner.imports.withLock { $0 })
-      owner.imports.withLock { $0 = state }
     }
   }
 
@@ -104,10 +101,9 @@ final class Draft {
   /// exists.
   func assumeAbsent(_ names: [RowName]) { absent += names }
 
-  /// Assumes that the cluster keeps typed rows, and that no stored, merged or erased patient has
-  /// this id. That saves a lookup, and the commit fails if it is wrong.
+  /// Assumes that no stored, merged or erased patient has this id. That saves a lookup, and the
+  /// commit fails if it is wrong.
   func assumeNew(_ patient: PatientID) {
-    level = ClusterLevel.ofTypedRows
     surveys[patient.bytes] = NameSurvey()
     assumeAbsent([.patient(patient)])
     depend(onToken: patient.bytes)
@@ -155,9 +151,6 @@ final class Draft {
   /// Returns a row as it is stored, or an empty row if the draft has not read it.
   func before(_ name: RowName) -> PlainRow { stored[name] ?? PlainRow(name) }
 
-  /// Whether typed rows may be written. It is known after the first lookup.
-  var keepsTypedRows: Bool { level >= ClusterLevel.ofTypedRows }
-
   /// Returns the loaded rows of a type as they are stored.
   func storedRows(of type: RowType) -> [PlainRow] {
     stored.values.filter { $0.facts.type == type.number }
@@ -189,9 +182,7 @@ final class Draft {
   /// Makes the commit fail if another commit changes how many typed rows have this token. The draft
   /// must have loaded the token.
   func depend(onToken token: [UInt8]) {
-    guard keepsTypedRows, !token.isEmpty, countedTokens.count < RowLimits.lookupNames else {
-      return
-    }
+    guard !token.isEmpty, countedTokens.count < RowLimits.lookupNames else { return }
     countedTokens.insert(token)
   }
 

@@ -50,7 +50,7 @@ struct LabelCall {
     for (index, change) in changes.enumerated() where change.labels == [Label(key: Label.report)] {
       if let number = change.target?.accession { removals[number] = index }
     }
-    guard draft.keepsTypedRows, !removals.isEmpty else { return }
+    guard !removals.isEmpty else { return }
     try await draft.load(
       [], .samples, typed: removals.keys.map { draft.naming.token(.accession, $0) })
     for waiting in WaitingChange.all(in: draft) {
@@ -70,7 +70,7 @@ struct LabelCall {
       else { return false }
       return draft.found.counts(draft.naming.token(.accession, number)).files == 0
     }
-    guard draft.keepsTypedRows, !early.isEmpty else { return }
+    guard !early.isEmpty else { return }
     let now = Runtime.clock.wallTime()
     let erased = try await WaitingChange.areErased(early.map { (changes[$0], now) }, in: draft)
     let refusal = RPCError(

@@ -44,9 +44,7 @@ struct Labelling {
         overruling.stated.formUnion(subjects)
       }
       let stored = labels.storedForm(draft.naming)
-      if draft.keepsTypedRows, !isPreview {
-        try await draft.owner.store(stored.reports, draft.context)
-      }
+      if !isPreview { try await draft.owner.store(stored.reports, draft.context) }
       shortened[index].labels = stored.labels
     }
     var outcomes = zip(shortened, resolutions).map { change, resolution in
@@ -217,11 +215,11 @@ struct Labelling {
     throws(PipelineError)
   {
     var row = draft[.labels(subject)]
-    row.content.labels = try labels.fittingRow(hasTypedRows: draft.keepsTypedRows)
+    row.content.labels = try labels.fittingRow()
     var named = file
     named.labels = joined(in: series).overridden(by: row.content.labels)
     let leaving = row.content.labels.codes.map(\.value)
-    let texts = draft.keepsTypedRows ? row.content.labels.values(of: Label.diagnosis) : []
+    let texts = row.content.labels.values(of: Label.diagnosis)
     row.content.namesPatient = (leaving + texts).contains { !$0.isEmpty && named.namesPatient($0) }
     if subject.level == .file { row.facts.parent = series.bytes }
     draft[row.name] = row
@@ -267,21 +265,19 @@ struct Labelling {
       object.common.patientIDs.isEmpty
       && (object.common.dicom == nil || Patient.id(from: label) == former.content.patient)
     guard draft[.study(study)].content.patient.isEmpty || wasNamedByLabel else { return }
-    if draft.keepsTypedRows {
-      // A label that is only repeated, or that the files overrule, leaves the patient as it is.
-      let known = [Patient.id(from: label), former.content.patient]
-      let isNew = object.common.patientIDs.isEmpty && !known.contains(metadata.patient.id)
-      let isCleared = changes[Label.patient] != nil && metadata.patient.id.isEmpty && known[0] != ""
-      if !isNew, !isCleared, draft.patients.labelled[old.study] == nil {
-        guard draft[.study(study)].facts.parent.isEmpty else { return }
-        if !former.content.patient.isEmpty {
-          draft[.study(study)].facts.parent = former.facts.parent
-          draft[.study(study)].content.patient = former.content.patient
-          return
-        }
+    // A label that is only repeated, or that the files overrule, leaves the patient as it is.
+    let known = [Patient.id(from: label), former.content.patient]
+    let isNew = object.common.patientIDs.isEmpty && !known.contains(metadata.patient.id)
+    let isCleared = changes[Label.patient] != nil && metadata.patient.id.isEmpty && known[0] != ""
+    if !isNew, !isCleared, draft.patients.labelled[old.study] == nil {
+      guard draft[.study(study)].facts.parent.isEmpty else { return }
+      if !former.content.patient.isEmpty {
+        draft[.study(study)].facts.parent = former.facts.parent
+        draft[.study(study)].content.patient = former.content.patient
+        return
       }
-      draft.patients.labelled[study] = PatientAlias(id: metadata.patient.id, of: metadata.dicom)
     }
+    draft.patients.labelled[study] = PatientAlias(id: metadata.patient.id, of: metadata.dicom)
     draft[.study(study)].facts.parent = draft.naming.patientID(metadata.patient, in: study).bytes
     draft[.study(study)].content.patient = metadata.patient.id
   }

@@ -13,7 +13,6 @@ extension ImageOwner {
       try await committer.attempting { draft in
         let names = LongReport.rowNames(of: report.label)
         try await draft.load([], .samples, typed: names.map(\.id))
-        guard draft.keepsTypedRows else { throw LongReport.needsUpgrade }
         guard names.contains(where: { draft[$0].typedValue?.isEmpty != false }) else { return }
         for var row in report.rows() {
           row.version = draft[row.name].version

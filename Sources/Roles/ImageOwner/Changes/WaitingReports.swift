@@ -157,7 +157,6 @@ struct WaitingReports: Sendable {
 
   /// Settles all waiting reports. The purge of an erasure does so too.
   static func pass(at owner: ImageOwner) async throws {
-    guard try await owner.keepsTypedRows else { return }
     var after: [UInt8] = []
     repeat {
       let page = try await page(after: after, at: owner, .background())
@@ -173,7 +172,6 @@ struct WaitingReports: Sendable {
   static func list(after: [UInt8], at owner: ImageOwner, _ context: CallContext) async throws
     -> ListEntriesReply
   {
-    guard try await owner.keepsTypedRows else { return ListEntriesReply() }
     let page = try await page(after: after, at: owner, context)
     let draft = try Draft(at: owner, context)
     try await draft.load([], .samples, typed: page.rows.flatMap { $0.facts?.tokens ?? [] })

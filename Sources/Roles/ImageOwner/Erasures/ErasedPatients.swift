@@ -15,13 +15,12 @@ struct ErasedPatients {
   private static let namedFiles = 8000
 
   /// Returns a description of each patient among the ids who has a study, or of whom only replaced
-  /// copies are left; none at level 1.
+  /// copies are left.
   ///
   /// - Parameter target: what the ids were resolved from.
   func describe(_ ids: [[UInt8]], of target: SubjectTarget? = nil) async throws -> [ErasedPatient] {
     let patients = ids.filter { Subject($0)?.level == .patient }
     try await draft.load(patients, .objects)
-    guard draft.keepsTypedRows else { return [] }
     var described: [ErasedPatient] = []
     for id in patients {
       let objects = draft.found.objects(named: id).filter { $0.lineage.patient.bytes == id }

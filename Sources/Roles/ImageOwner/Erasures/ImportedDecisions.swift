@@ -76,21 +76,3 @@ extension Draft {
     }
   }
 }
-
-/// What the owner's lookups have shown about imports. An upload that makes no lookup needs it.
-enum ImportState {
-  /// The cluster is at level 1, or the owner has not asked yet.
-  case impossible
-  case notSeen
-  case seen
-
-  init(of draft: Draft, after former: ImportState) {
-    if !draft.keepsTypedRows {
-      self = .impossible
-    } else if draft.typedNames.contains(KeptOut.keysRow.id) {
-      self = draft.before(KeptOut.keysRow).version > 0 ? .seen : .notSeen
-    } else {
-      self = former == .seen ? .seen : .notSeen
-    }
-  }
-}

@@ -99,7 +99,6 @@ struct KeptOutTransfer {
     }
     return try await Committer(.store, id: command, at: owner, context).run { draft in
       try await draft.load([], .samples, typed: named.map(\.name.id) + [KeptOut.keysRow.id])
-      guard draft.keepsTypedRows else { throw PipelineError.needsUpgrade("an imported erasure") }
       var list = draft[KeptOut.keysRow].value(KeptOut.self) ?? KeptOut()
       for (name, part) in named {
         draft[name].set(part, parent: nil, tokens: part.names)

@@ -11,11 +11,10 @@ struct TrainingLedger {
   let owner: ImageOwner
   let context: CallContext
 
-  /// Records that a campaign learns from these ids and tokens. Returns false at level 1, which has
-  /// no such rows.
+  /// Records that a campaign learns from these ids and tokens.
   ///
   /// - Parameter names: nil if the pictures are not known.
-  func record(_ request: TrainingRecord, names: [[UInt8]]?) async throws -> Bool {
+  func record(_ request: TrainingRecord, names: [[UInt8]]?) async throws {
     var value = request
     value.pictures = nil
     let isName = value.campaign.utf8.count <= 63 && value.campaign.allSatisfy { $0 != " " }
@@ -36,18 +35,14 @@ struct TrainingLedger {
     }
     let committer = Committer(.derive, at: owner, context)
     for part in rows.parts(of: 64) {
-      let isKept = try await committer.attempting { draft in
+      try await committer.attempting { draft in
         try await draft.load([], .samples, typed: part.map(\.name.id))
-        guard draft.keepsTypedRows else { return false }
         for row in part where draft.before(row.name).version == 0 {
           draft[row.name].set(value, parent: nil, tokens: row.tokens)
           draft[row.name].facts.learner = learner
         }
         try await committer.commit(draft)
-        return true
       }
-      guard isKept else { return false }
     }
-    return true
   }
 }

@@ -39,10 +39,12 @@ struct Backfill: Sendable {
     workers.start(Worker(name, every: .seconds(2), priority: .utility)) {
       guard runsJobs() else { return .idle }
       do {
-        guard try await owner.keepsTypedRows else { return .after(.seconds(5)) }
+        try await owner.rows.requireLevel(.background())
         try await passUnlessEnded(at: owner)
         passes += 1
         return .after(Self.pauses.delay(afterFailures: passes))
+      } catch let error as RPCError where error.reason == .levelTooLow {
+        return .after(.seconds(5))
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
         // This worker need not report that the masters are unreachable.
         return .idle
@@ -113,18 +115,6 @@ struct Backfill: Sendable {
         "rows not derived",
         metadata: ["job": "\(name)", "subject": "\(subjects[0].bytes.hex)", "error": "\(error)"])
       return 1
-    }
-  }
-}
-
-extension ImageOwner {
-  /// Whether the cluster's level allows typed rows. Each use asks the leader.
-  var keepsTypedRows: Bool {
-    get async throws {
-      let probe = try Draft(at: self, .background())
-      let name = [UInt8](repeating: 0, count: ObjectLimits.tokenBytes)
-      try await probe.load([], .samples, typed: [name])
-      return probe.keepsTypedRows
     }
   }
 }

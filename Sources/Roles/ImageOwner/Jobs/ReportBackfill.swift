@@ -38,15 +38,6 @@ extension Backfill {
   }
 }
 
-extension ImageOwner {
-  /// Reads the whole text of a report that was cut at level 1, if the upgrade has come during its
-  /// upload. ``Backfill/reports`` may have ended without it.
-  func completeReports(of patient: Subject) async {
-    guard (try? await keepsTypedRows) == true else { return }
-    _ = try? await Backfill.reports.fill([patient], at: self)
-  }
-}
-
 /// The files of one object that are reports.
 private struct StoredReports {
   let object: FoundObject

@@ -11,7 +11,7 @@ extension Draft {
   ///
   /// The draft must have placed the files' study.
   func namesake(for files: FileMetadata, in lineage: Lineage) async throws -> [UInt8] {
-    guard keepsTypedRows, let dicom = files.dicom else { return [] }
+    guard let dicom = files.dicom else { return [] }
     let stated = Patient(id: dicom.patientID, birthDate: dicom.birthDate)
     guard !stated.id.isEmpty else { return [] }
     // All files of a study have one pseudonym, whatever staff have decided since the first.

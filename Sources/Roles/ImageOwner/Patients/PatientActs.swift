@@ -44,10 +44,6 @@ struct PatientActs {
 
   private func plan(_ act: PatientAct, _ targets: [SubjectTarget]) async throws -> TargetOutcome {
     var named = try await TargetResolver(draft).resolve(targets, .samples).map { try $0.get() }
-    guard draft.keepsTypedRows else {
-      throw RPCError(
-        .levelTooLow, "patients can be changed only after 'sfmedir admin upgrade'")
-    }
     let everyone = Set(named.joined().flatMap(patients)).sorted()
     try await register.load(everyone)
     try await register.loadObjects(of: everyone)

@@ -87,7 +87,6 @@ extension PatientRegister {
   /// Drafts the rows of those patients who lack them, with their doubts. If the files of a patient
   /// cannot be read, the row follows from the summaries, and the patient is not yet adopted.
   func adopt(_ ids: [PatientID]) async throws {
-    guard draft.keepsTypedRows else { return }
     func needsRow(_ id: PatientID) -> Bool {
       !isAdopted(id) && !draft.patients.examined.contains(id) && survivor(of: id) == id
     }

@@ -58,12 +58,6 @@ struct PatientPlacement {
 
   /// Gives the study to the patient whom it joins, or to a new one.
   func place(_ study: StudyID) async throws {
-    guard draft.keepsTypedRows else {
-      let patient = Patient(id: stated.id, birthDate: stated.birthDate)
-      draft[.study(study)].facts.parent = draft.naming.patientID(patient, in: study).bytes
-      draft[.study(study)].content.patient = stated.id
-      return
-    }
     try await give(study, to: try await match(for: study))
   }
 
@@ -131,14 +125,12 @@ struct PatientPlacement {
   ///   - isNote: whether the file is a rejection note, which may state the correction that follows.
   func join(_ study: StudyID, isKnown: Bool, isNote: Bool) async throws {
     var own: [PatientAlias] = []
-    if draft.keepsTypedRows {
-      let id = try await patient(of: study)
-      if let record = register[id], !record.hasSeveralPeople {
-        own = record.confirmed
-        if record.alias(fitting: stated) != nil {
-          if addAliases(to: id) { try await register.relate(id) }
-          return
-        }
+    let id = try await patient(of: study)
+    if let record = register[id], !record.hasSeveralPeople {
+      own = record.confirmed
+      if record.alias(fitting: stated) != nil {
+        if addAliases(to: id) { try await register.relate(id) }
+        return
       }
     }
     if isNote, own.contains(where: { PatientMatch.keepsPerson(from: $0, to: stated) }) {
@@ -172,7 +164,7 @@ struct PatientPlacement {
   /// - Parameter source: an object with the former files. It is in another study if the correction
   ///   changes the Study Instance UID.
   func correct(_ study: StudyID, formerly source: FoundObject?) async throws {
-    guard draft.keepsTypedRows, let source else { return try await place(study) }
+    guard let source else { return try await place(study) }
     let current = try await patient(of: source.lineage.study)
     let record = register[current] ?? PatientRecord()
     let old = register.statements(in: [source])[0].alias

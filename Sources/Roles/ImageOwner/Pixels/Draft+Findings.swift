@@ -26,7 +26,6 @@ extension Draft {
   /// Returns the findings of a series as they will be after the commit. Returns nil if it has none,
   /// or if they are not loaded.
   func findings(of series: SeriesID) -> SeriesFindings? {
-    guard keepsTypedRows else { return owner.pixels.remembered(series) }
     guard let check: SeriesCheck = self[.check(series)].value() else { return nil }
     return SeriesFindings(
       check, pages: check.pageNames(of: series).map { self[$0].typedValue ?? [] })
@@ -54,15 +53,13 @@ extension Draft {
       change(&changed)
       present = changed
     }
-    if var changed = present, keepsTypedRows {
+    if var changed = present {
       let stored = Set(objects.flatMap(found.files(of:)).compactMap { FileID($0.file.fileID) })
       changed.files = changed.files.filter { stored.contains($0.key) }
       let device = try await fold(&changed, of: series)
       try await write(summarised(changed, of: series), of: series, device: device)
       // A move or an objection must not come between.
       depend(on: .series(series))
-    } else if let present, change != nil {
-      owner.pixels.remember(present, of: series)
     }
     Sharing(draft: self).align(objects)
   }
@@ -83,7 +80,6 @@ extension Draft {
 
   /// Takes the marks from the row of a series that gains files, so that the job finds it.
   func outdateCheck(of series: SeriesID) {
-    guard keepsTypedRows else { return }
     let name = RowName.check(series)
     guard let marks = self[name].value(SeriesCheck.self)?.marks else { return }
     self[name].facts.tokens.removeAll(where: marks.contains)

@@ -93,7 +93,7 @@ struct PixelChecker: Sendable {
     }
     var parts = [all]
     while let part = parts.popLast() {
-      do { complete.formUnion(try await check(part, isRequested: wasRequested)) } catch {
+      do { complete.formUnion(try await check(part)) } catch {
         try Task.checkCancellation()
         // This worker need not report that the masters are unreachable.
         if let code = (error as? RPCError)?.code, [.unavailable, .deadlineExceeded].contains(code) {
@@ -113,7 +113,7 @@ struct PixelChecker: Sendable {
 
   /// Checks the files of these series that have no current finding. Returns the series of which
   /// all files have one then.
-  func check(_ all: [SeriesID], isRequested: Bool) async throws -> Set<SeriesID> {
+  func check(_ all: [SeriesID]) async throws -> Set<SeriesID> {
     var tried: Set<FileID> = []
     var complete: Set<SeriesID> = []
     var rest = all
@@ -121,14 +121,10 @@ struct PixelChecker: Sendable {
     for round in 0..<8 where !rest.isEmpty {
       let draft = try Draft(at: owner, .background())
       try await draft.load(rest.map(\.bytes), .everything)
-      let needed = rest.filter { series in
-        // At level 1 only the collections use this daemon's findings.
-        let isShared = !draft[.series(series)].facts.collection.isEmpty
-        return needsCheck(series, in: draft) && (draft.keepsTypedRows || isShared || isRequested)
-      }
+      let needed = rest.filter { needsCheck($0, in: draft) }
       complete.formUnion(Set(rest).subtracting(needed))
       try await draft.loadFindings(of: needed)
-      let eye = eye(for: draft)
+      let eye = owner.eye
       var results: [(series: SeriesID, found: PixelExaminer.Result)] = []
       for series in needed {
         let open = uncheckedFiles(of: series, in: draft)
@@ -153,10 +149,8 @@ struct PixelChecker: Sendable {
     try await writer.attempting { draft in
       try await draft.load(all.map(\.bytes), .everything)
       try await draft.loadFindings(of: all)
-      if draft.keepsTypedRows {
-        let devices = results.compactMap(\.found.device).map(draft.naming.deviceID)
-        try await draft.loadDecisions(of: all, devices: devices)
-      }
+      let devices = results.compactMap(\.found.device).map(draft.naming.deviceID)
+      try await draft.loadDecisions(of: all, devices: devices)
       for (series, found) in results {
         try await draft.settle(loaded: series) { $0.add(found, by: detector) }
       }
@@ -189,7 +183,7 @@ struct PixelChecker: Sendable {
 
   /// Returns the files of a loaded series that this owner would check now.
   func uncheckedFiles(of series: SeriesID, in draft: Draft) -> [FileID] {
-    let detector = eye(for: draft).detector
+    let detector = owner.eye.detector
     guard let findings = draft.findings(of: series), findings.isCurrent(for: detector) else {
       return draft.pictures(of: series)
     }
@@ -197,12 +191,6 @@ struct PixelChecker: Sendable {
       guard let file = findings.files[$0] else { return true }
       return file.hasFailed || file.lacksDetector && !detector.isEmpty
     }
-  }
-
-  /// At level 1 nothing can record boxes, so no text is looked for.
-  private func eye(for draft: Draft) -> PixelEye {
-    draft.keepsTypedRows
-      ? owner.eye : PixelEye(owner.readers, nil)
   }
 }
 

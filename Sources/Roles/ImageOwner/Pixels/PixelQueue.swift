@@ -23,12 +23,8 @@ final class PixelQueue: Sendable {
     var ripe: [SeriesID] = []
     var running: Set<SeriesID> = []
     var failed: [SeriesID: (count: Int, at: Instant)] = [:]
-    /// The findings at level 1, where no row can hold them.
-    var remembered: [SeriesID: SeriesFindings] = [:]
-    var rememberedFiles = 0
     var checkedFiles: UInt64 = 0
     var commits: UInt64 = 0
-    var isAtFirstLevel = false
 
     /// Whether a series of `ripe` is still due.
     func isRipe(_ id: SeriesID, at now: Instant) -> Bool {
@@ -47,7 +43,6 @@ final class PixelQueue: Sendable {
   let progress = Broadcast()
 
   static let maximumSeries = 200_000
-  private static let maximumRemembered = 200_000
   /// The pause after a series' last change. More files often follow.
   private static let settling = Duration.seconds(2)
   private static let retries = Backoff(first: .seconds(10), longest: .hours(1))
@@ -197,27 +192,4 @@ final class PixelQueue: Sendable {
 
   /// A number that grows whenever this daemon may have changed what the gate decides.
   var revision: UInt64 { state.withLock { $0.commits } }
-
-  // MARK: Level 1
-
-  /// Whether the cluster was at level 1 when the survey last asked.
-  var isAtFirstLevel: Bool {
-    get { state.withLock { $0.isAtFirstLevel } }
-    set { state.withLock { $0.isAtFirstLevel = newValue } }
-  }
-
-  func remembered(_ series: SeriesID) -> SeriesFindings? {
-    state.withLock { $0.remembered[series] }
-  }
-
-  func remember(_ findings: SeriesFindings, of series: SeriesID) {
-    state.withLock { state in
-      state.rememberedFiles += findings.files.count
-      if state.rememberedFiles > Self.maximumRemembered {
-        state.remembered = [:]
-        state.rememberedFiles = findings.files.count
-      }
-      state.remembered[series] = findings
-    }
-  }
 }

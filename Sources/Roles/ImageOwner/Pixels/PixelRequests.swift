@@ -53,9 +53,7 @@ extension ImageOwner {
     var status = PixelStatus(
       detector: eye.detector, waitingSeries: UInt64(counts.waiting),
       failedSeries: UInt64(counts.failed), takesSynthetic: takesSynthetic)
-    if pixels.isAtFirstLevel {
-      status.limitation = "the cluster cannot store findings until 'sfmedir admin upgrade'"
-    } else if eye.detector.isEmpty {
+    if eye.detector.isEmpty {
       status.limitation =
         "\(identity.node) has no weights for the text detector; see 'sfmedir admin model fetch"
         + " --text-detector', and the setting text_detector"

@@ -19,26 +19,19 @@ struct PixelSurvey: Sendable {
   func start(on workers: Workers) {
     var passes = 0
     var next = Instant.now
-    var hadRows = false
-    var seen: Set<SeriesID> = []
     workers.start(Worker("unchecked series", every: .seconds(2), priority: .utility)) {
       let queue = owner.pixels
       do {
-        let hasRows = hadRows ? true : try await owner.keepsTypedRows
-        queue.isAtFirstLevel = !hasRows
-        if hasRows != hadRows { passes = 0 }
-        hadRows = hasRows
-        let isDue = .now >= next && !owner.takesSynthetic && (hasRows || !queue.hasBacklog)
+        try await owner.rows.requireLevel(.background())
+        let isDue = .now >= next && !owner.takesSynthetic
         guard passes == 0 || isDue || queue.hasOverflow && !queue.hasBacklog else {
           return .after(.seconds(5))
         }
-        if hasRows {
-          try await run()
-        } else {
-          seen.formUnion(try await runAtFirstLevel(without: seen))
-        }
+        try await run()
         passes += 1
         next = .now + Self.pauses.delay(afterFailures: passes)
+      } catch let error as RPCError where error.reason == .levelTooLow {
+        return .after(.seconds(5))
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
         // This worker need not report that the masters are unreachable.
       }
@@ -55,14 +48,6 @@ struct PixelSurvey: Sendable {
     }
     let most = PixelQueue.maximumSeries
     owner.pixels.setBacklog(Array(series.prefix(most)), overflow: max(0, series.count - most))
-  }
-
-  /// Fills the backlog with the shared series, and returns them. No mark says what is done.
-  @discardableResult
-  func runAtFirstLevel(without seen: Set<SeriesID> = []) async throws -> [SeriesID] {
-    let series = try await real(among: sharedSeries().subtracting(seen).sorted())
-    owner.pixels.setBacklog(series, overflow: 0)
-    return series
   }
 
   private func unmarked() async throws -> [SeriesID] {

@@ -13,7 +13,7 @@ extension Draft {
   /// holds are omitted.
   func holds(under names: some Sequence<[UInt8]>) async throws -> [[UInt8]: [LegalHold]] {
     var found: [[UInt8]: [LegalHold]] = [:]
-    for part in Array(Set(names)).parts(of: RowLimits.targets) where keepsTypedRows {
+    for part in Array(Set(names)).parts(of: RowLimits.targets) {
       found.merge(try await holds(LookupRequest(heldNames: part))) { $1 }
     }
     return found
@@ -59,7 +59,8 @@ extension Draft {
   ///
   /// - Parameter record: the object that is stored with the draft.
   func extendHolds(storing record: ObjectRecord? = nil) async throws {
-    guard keepsTypedRows, case let moves = moves(storing: record), !moves.isEmpty else { return }
+    let moves = moves(storing: record)
+    if moves.isEmpty { return }
     let found = try await holds(under: moves.map(\.from))
     var additions: [RowName: [(narrow: [UInt8], wide: [UInt8])]] = [:]
     for move in moves {

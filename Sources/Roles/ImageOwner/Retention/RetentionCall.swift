@@ -47,7 +47,6 @@ struct RetentionCall {
       try await call.send(reply)
     case .listHolds:
       call.context.audit(detail: "listed the holds")
-      guard try await owner.keepsTypedRows else { return try await send([]) }
       try await send(try await draft.loadRows(of: LegalHold.rowType).map(draft.hold))
     case .erasure(let order):
       call.context.audit(detail: "looked for holds against an erasure")
@@ -101,7 +100,6 @@ struct RetentionCall {
       throw RPCError(.invalidArgument, "a call names at most \(RowLimits.targets) studies")
     }
     call.context.audit(detail: "exported the holds")
-    guard try await owner.keepsTypedRows else { return try await send([]) }
     if studies.isEmpty {
       return try await send(draft.loadRows(of: LegalHold.rowType).map(draft.holdWithPatientIDs))
     }
@@ -122,10 +120,6 @@ struct RetentionCall {
   private func change(_ plan: (Draft, RetentionClock) async throws -> RetentionReply) async throws {
     let reply = try await committer.attempting { draft in
       let clock = try await RetentionClock(in: draft)
-      guard draft.keepsTypedRows else {
-        throw RPCError(
-          .levelTooLow, "holds and rules of retention work only after 'sfmedir admin upgrade'")
-      }
       let reply = try await plan(draft, clock)
       try await committer.commit(draft)
       return reply
@@ -178,10 +172,9 @@ struct RetentionCall {
 }
 
 extension Draft {
-  /// Returns the site's rules in the order of their names. The draft must know the cluster's level.
+  /// Returns the site's rules in the order of their names.
   func rules() async throws -> [RetentionRule] {
-    guard keepsTypedRows else { return [] }
-    return try await loadRows(of: RetentionRule.rowType).map(rule)
+    try await loadRows(of: RetentionRule.rowType).map(rule)
       .sorted { ($0.name, $0.years) < ($1.name, $1.years) }
   }
 
@@ -213,7 +206,6 @@ struct RetentionClock {
 
   /// A reply with the dates.
   var reply: RetentionReply {
-    guard draft.keepsTypedRows else { return RetentionReply() }
     let lags = now.duration(since: sureTime) > Duration.days(2)
     return RetentionReply(
       today: Self.text(sureTime), clockToday: lags ? Self.text(now) : "")

@@ -31,7 +31,6 @@ struct DiagnosisSharing {
   }
 
   func settle(_ names: [RowName]) async throws {
-    guard draft.keepsTypedRows else { return names.forEach(concealUnknownWords) }
     let listed = names.filter {
       Subject($0.id)?.level != .patient
         && !(draft[$0].unknownDiagnoses + draft.before($0).unknownDiagnoses).isEmpty
@@ -73,13 +72,6 @@ struct DiagnosisSharing {
         dicom: DicomAttributes(patientID: $0.id, patientName: $0.name, birthDate: $0.birthDate))
     }
     return aliases + [view.summary.common ?? FileMetadata()]
-  }
-
-  /// Keeps a word that needs an approval at the site. Daemons of level 1 know only this flag.
-  private func concealUnknownWords(in name: RowName) {
-    draft[name].content.sharedDiagnoses = nil
-    guard !draft[name].content.leavingDiagnoses.allSatisfy(Diagnosis.isKnown) else { return }
-    draft[name].content.namesPatient = true
   }
 
   private func list(_ name: RowName) {

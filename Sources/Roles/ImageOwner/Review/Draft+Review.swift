@@ -13,7 +13,6 @@ extension Draft {
     let tokens = series.map { RowName.decision($0.bytes).id }
     let names = tokens + devices.filter { !$0.isEmpty }.map { RowName.decision($0).id }
     try await load([], .samples, typed: names.filter { !typedNames.contains($0) })
-    guard keepsTypedRows else { return }
     for id in names { depend(on: RowName(.typed, id)) }
     for token in tokens {
       depend(onToken: token)

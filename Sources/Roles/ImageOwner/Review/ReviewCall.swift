@@ -33,9 +33,6 @@ struct ReviewCall {
   }
 
   private func reply(to request: ReviewRequest) async throws -> ReviewReply {
-    guard try await owner.keepsTypedRows else {
-      throw RPCError(.levelTooLow, "the review begins after 'sfmedir admin upgrade'")
-    }
     let pictures = ReviewPictures(owner: owner, context: context)
     switch request.question {
     case .overview(let samples):

@@ -15,12 +15,13 @@ struct ReviewJob: Sendable {
   private static let labelsAtOnce = 250
 
   func start(on workers: Workers, if runsJobs: @escaping @Sendable () -> Bool) {
-    var hasLevel = false
     workers.start(Worker("review", every: .seconds(10), priority: .utility)) {
       guard runsJobs() else { return .idle }
       do {
-        if !hasLevel { hasLevel = try await owner.keepsTypedRows }
-        if hasLevel { try await pass() }
+        try await owner.rows.requireLevel(.background())
+        try await pass()
+      } catch let error as RPCError where error.reason == .levelTooLow {
+        return .after(.seconds(5))
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
         // This worker need not report that the masters are unreachable.
       }
@@ -136,7 +137,6 @@ extension Draft {
 
   /// Deletes the decisions about erased files. Masters drop those of an erased series themselves.
   func dropDecisionsAboutErasedFiles() async throws {
-    guard try await owner.keepsTypedRows else { return }
     var files: [[UInt8]: RowName] = [:]
     try await owner.forEachPage(ofType: ReviewDecision.rowType, context) { rows, cipher in
       for row in rows {

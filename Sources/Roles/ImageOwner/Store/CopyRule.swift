@@ -151,7 +151,7 @@ struct CopyRule {
   /// Drafts the tombstones for storing these files. The commit then fails if a removal comes first.
   func admit(_ files: [PreparedFile]) async throws {
     try await ledger.record(arriving: (files, place))
-    if draft.keepsTypedRows, files.contains(where: { $0.instanceToken != nil }) {
+    if files.contains(where: { $0.instanceToken != nil }) {
       ledger.depend(on: place)
     } else if draft.before(.series(place.series)).version == 0 {
       // There will be no tombstone, but the row of a series stays as long as its removed copies.

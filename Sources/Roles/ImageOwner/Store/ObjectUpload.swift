@@ -60,11 +60,6 @@ struct ObjectUpload {
       var replies = try await committer.attempting {
         try await attempt(files, $0, refusal: refusal, sealed: &sealed)
       }
-      if files[0].file.metadata.labels.contains(where: \.awaitsWholeText),
-        let patient = replies.lazy.compactMap({ Subject($0.patientID) }).first
-      {
-        await owner.completeReports(of: patient)
-      }
       // Other uploads may have committed meanwhile.
       rejected += try await removeInstances(rejectedBy: files[0])
       replies[0].removedIDs += rejected.map(\.bytes)

@@ -53,16 +53,11 @@ struct SeriesPlacement {
   func load(_ files: [PreparedFile], expectsNew: Bool = false) async throws {
     let isAlone = metadata.dicom == nil && consents.isEmpty && metadata.labels[Label.study] == nil
     let mayBeShared = !requested.isEmpty || !draft.owner.rules.isEmpty
-    let imports = draft.owner.imports.withLock { $0 }
-    // Only a lookup tells whether the cluster's level allows long or several reports.
     if expectsNew, isAlone, !mayBeShared, metadata.fileBytes <= Self.unaskedBytes,
-      labels.count(where: \.isReport) <= 1, !labels.contains(where: \.isLongReport),
-      imports != .seen
+      !draft.owner.hasImports.withLock({ $0 })
     {
-      if imports == .notSeen {
-        draft.assumeAbsent([KeptOut.keysRow])
-        draft.assumeNew(person.usualID(in: named.study))
-      }
+      draft.assumeAbsent([KeptOut.keysRow])
+      draft.assumeNew(person.usualID(in: named.study))
       return draft.assumeAbsent([.series(named.series), .study(named.study)])
     }
     var names: [[UInt8]] = files.flatMap { [$0.id.bytes, $0.instanceToken?.bytes ?? []] }
@@ -127,10 +122,9 @@ struct SeriesPlacement {
   private func place(_ study: StudyID) async throws {
     let row = draft[.study(study)]
     let patient = metadata.patient
-    // From level 2 on, a correction may also concern the name or the issuer.
+    // A correction may also concern the name or the issuer.
     let corrected = replaced.sorted { $0.key < $1.key }.map(\.value.object).first {
-      (draft.keepsTypedRows ? metadata.dicom != nil : $0.view?.common.patient != patient)
-        && (row.facts.parent.isEmpty || $0.lineage.study == study)
+      metadata.dicom != nil && (row.facts.parent.isEmpty || $0.lineage.study == study)
     }
     let sample = draft.found.objects(of: .study(study)).first
     if !patient.id.isEmpty,
@@ -191,7 +185,7 @@ struct SeriesPlacement {
   /// Adds the attributes of the new files to the derived row of their series.
   func derive(from files: [PreparedFile]) {
     draft.derive(named.series, adding: files, replacing: replacedInSeries)
-    guard draft.keepsTypedRows, !checkNames.isEmpty else { return }
+    guard !checkNames.isEmpty else { return }
     draft.outdateCheck(of: named.series)
     // The job must not mark the series between this lookup and this commit.
     draft.depend(on: .check(named.series))

@@ -40,6 +40,8 @@ struct StoreStream: Sendable {
   static func answer(_ call: Call, at owner: ImageOwner) async throws {
     let now = Runtime.clock.wallTime()
     guard let first = try await nextHeader(of: call) else { return }
+    // Fail before any file is decoded: a gateway repeats its stream until the upgrade.
+    try await owner.rows.requireLevel(call.context)
     let preparing = Locked(0)
     let groups = ObjectGroups { preparing.withLock { $0 > 0 } }
     var committer = Committer(.store, id: CommandID(first.command), at: owner, call.context)
@@ -225,13 +227,12 @@ struct StoreStream: Sendable {
         isSynthetic: owner.takesSynthetic)
     }
     // Inflating takes seconds, and the shared threads must stay free for other uploads.
-    var result =
+    let result =
       file.isDeflated
       ? try await owner.inflating.run(for: caller) { try await blocking(prepared) } : try prepared()
     guard !slot.header.onlyIntact || result.metadata.damage.isEmpty else {
       throw RPCError(.damagedObject, "the object is damaged: \(result.metadata.damage)")
     }
-    if result.hasLongText, try await !owner.keepsTypedRows { result.cutText() }
     return result
   }
 

@@ -108,7 +108,7 @@ struct StudyCheck {
   {
     guard values.contains(.patientID) else { return values }
     let register = PatientRegister(draft)
-    if draft.keepsTypedRows { try await register.load([object.lineage.patient]) }
+    try await register.load([object.lineage.patient])
     let id = PatientTraits.id(from: study.patient?.id ?? "")
     let aliases = register[object.lineage.patient]?.aliases.filter { !$0.isUnconfirmed } ?? []
     return aliases.contains { PatientTraits.id(from: $0.id) == id } && !id.isEmpty

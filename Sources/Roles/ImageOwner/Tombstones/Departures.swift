@@ -15,7 +15,6 @@ extension TombstoneLedger {
     _ departure: Departure = .removed, of targets: [Subject] = [],
     arriving: (files: [PreparedFile], place: Lineage)? = nil
   ) async throws {
-    guard draft.keepsTypedRows else { return }
     let (gone, back) = toggledCopies()
     let new = (arriving?.files ?? []).compactMap { file in
       file.instanceToken.map { (instance: $0.bytes, id: file.id.bytes) }

@@ -4,7 +4,7 @@ import Messages
 import SiteMessages
 
 /// The tombstones that follow from removed copies which masters still keep. They stand in for the
-/// rows that level 1 cannot have, and that files without an instance UID never get.
+/// rows that format 1 lacks, and that files without an instance UID never get.
 struct KeptRemovals {
   /// The tombstones by instance token, or by the id of a file without one.
   var tombstones: [[UInt8]: [(tombstone: InstanceTombstone, series: SeriesID)]] = [:]

@@ -12,9 +12,11 @@ struct TombstoneFilling: Sendable {
     workers.start(Worker("tombstones", every: .seconds(2), priority: .utility)) {
       guard runsJobs() else { return .idle }
       do {
-        guard try await owner.keepsTypedRows else { return .after(.seconds(20)) }
+        try await owner.rows.requireLevel(.background())
         try await pass()
         return .after(.hours(12))
+      } catch let error as RPCError where error.reason == .levelTooLow {
+        return .after(.seconds(5))
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
         // This worker need not report that the masters are unreachable.
         return .idle

@@ -41,10 +41,8 @@ final class TombstoneLedger {
   /// the draft has not looked up.
   func load(_ instances: [[UInt8]], in subjects: some Sequence<Subject> = [Subject]()) async throws
   {
-    if draft.keepsTypedRows {
-      let names = Self.names(of: instances, in: subjects)
-      try await draft.load([], .samples, typed: names.filter { !draft.typedNames.contains($0) })
-    }
+    let names = Self.names(of: instances, in: subjects)
+    try await draft.load([], .samples, typed: names.filter { !draft.typedNames.contains($0) })
     for row in draft.storedRows(of: Tombstones.rowType) where rows[row.name] == nil {
       let value = row.value(Tombstones.self) ?? Tombstones()
       rows[row.name] = value

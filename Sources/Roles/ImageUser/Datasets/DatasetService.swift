@@ -28,10 +28,6 @@ struct DatasetService {
     try await user.link.require(call.context)
     let service = DatasetService(
       user: user, call: call, store: DatasetStore(at: user, call.context))
-    guard try await user.findings.keepsRows(call.context) else {
-      if case .list = request.action { return try await call.send(DatasetsReply()) }
-      throw RPCError(.failedPrecondition, "data sets need 'sfmedir admin upgrade' first")
-    }
     switch request.action {
     case .list(let listing): try await service.list(of: listing.subjects)
     case .read(let reading): try await service.read(reading)
@@ -47,7 +43,6 @@ struct DatasetService {
       Worker("datasets", every: .seconds(600), after: .seconds(600), priority: .utility)
     ) {
       let context = CallContext.background(seconds: 3600)
-      guard try await user.findings.keepsRows(context) else { return .idle }
       try await DatasetStore(at: user, context).discardAbandoned()
       return .idle
     }

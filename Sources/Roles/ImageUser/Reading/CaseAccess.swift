@@ -137,27 +137,12 @@ struct CaseAccess: Sendable {
         repeating: decide(view.summary.common, isWithheld: isWithheld), count: files.count)
     }
     let ids = files.map { FileID($0.fileID) }
-    let findings = try await user.findings.findings(for: ids.compactMap { $0 }, in: view, context) {
-      try await self.objects(besides: view)
-    }
+    let findings = try await user.findings.findings(in: view, context)
     return ids.map {
       var known = view.gateCase(of: $0, findings)
       known.paints = true
       return Gate.decide(known, for: .research)
     }
-  }
-
-  /// Returns the objects in the series of a record, with its own. Masters list no series for users.
-  private func objects(besides view: CaseView) async throws -> [ObjectID] {
-    let index = await (user.mainIndex ?? user.index).current(timeout: user.limits.catchUpTimeout)
-      .index
-    let series = try await index.narrowed(
-      Condition(SeriesFilter()), to: [.series(view.lineage.series)])
-    var ids: Set = [view.id]
-    for row in try await index.series(meeting: series, after: 0, limit: 1) {
-      ids.formUnion(try await index.objects(ofSeries: row.number))
-    }
-    return ids.sorted()
   }
 
   /// Returns the view of a fetched file. Throws `NotStored` if the call may not see it.

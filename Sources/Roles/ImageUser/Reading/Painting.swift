@@ -57,12 +57,8 @@ extension ImageUser {
       // Other sites share pictures with text if a rule of theirs allows it.
       let isClean = view.check.map { !$0.hasText } ?? (file.metadata.dicom != nil)
       guard isClean, view.check != nil || !file.metadata.burntInText else { return nil }
-    } else if view.check != nil {
-      known = try await findings.findings(for: [id], in: view, access.context)
-    } else if try await !findings.keepsRows(access.context) {
-      let source = access.reader.source(of: file)
-      let header = try await file.description.attributes(from: source)
-      known = SeriesFindings(files: [FileFinding(of: id, file.metadata, header: header)])
+    } else {
+      known = try await findings.findings(in: view, access.context)
     }
     var picture = view.gateCase(of: id, known, accepting: [.face])
     picture.paints = true

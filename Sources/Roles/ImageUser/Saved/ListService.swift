@@ -42,12 +42,6 @@ struct ListService {
     let view = try await catalogue(context, forSite: !request.author.isEmpty)
     var change = request
     if change.author.isEmpty { change.author = context.identity.author }
-    // A daemon of level 1 drops all views of a list when it changes that list.
-    if request.put.contains(where: { $0.view != nil && $0.view != KeptView() }),
-      try await !user.findings.keepsRows(context)
-    {
-      throw PipelineError.needsUpgrade("a window, a zoom or a box in a list").rpcError
-    }
     change.put = try await files(of: request.put, in: view)
     let wider = Set(request.remove.filter { Subject($0)?.level ?? .file != .file })
     if !wider.isEmpty {

@@ -228,16 +228,6 @@ public struct PreparedFile: Sendable {
     }
   }
 
-  /// Whether the file is a report whose text needs rows of its own.
-  public var hasLongText: Bool { longReports.contains(where: \.label.isTextOfFile) }
-
-  /// Keeps only as much of the file's own text as a cluster at level 1 can store.
-  public mutating func cutText() {
-    guard let at = longReports.firstIndex(where: \.label.isTextOfFile) else { return }
-    let label = longReports.remove(at: at).cutLabel
-    description.identity?.metadata?.labels = [label]
-  }
-
   /// Makes a form the file's content.
   ///
   /// - Parameter digest: the SHA-256 of the form.

@@ -12,9 +12,6 @@ extension CaseView {
   /// for synthetic ones that nobody has checked.
   package var needsFindings: Bool { joined.needsFindings(for: summary.common) }
 
-  /// Whether the attributes let the files leave at level 1, unless their pixels show a head.
-  var mayLeaveWithoutRows: Bool { joined.mayLeaveWithoutRows(summary.common) }
-
   /// The ids of the visible files that have pictures for searches.
   package var picturedFiles: [FileID] {
     let numbers = Set(visiblePictures.map(\.file))
@@ -53,13 +50,6 @@ extension JoinedRows {
     return (newest ?? check).accepted(in: seriesCollection)
   }
 
-  fileprivate func mayLeaveWithoutRows(_ files: FileMetadata?) -> Bool {
-    guard let files, files.declaredRisks.isSubset(of: accepted(for: files, nil)) else {
-      return false
-    }
-    return files.isOfScanner || files.burntInText
-  }
-
   /// Whether researchers may have the metadata of the files.
   func admitsMetadata(of files: FileMetadata?) -> Bool {
     let known = Gate.Case(
@@ -72,9 +62,6 @@ extension JoinedRows {
   /// Whether lists for researchers omit the files, because no pixels of their series can leave. The
   /// gate decides about each file again when it is read.
   func holdsPixels(of files: FileMetadata?) -> Bool {
-    guard needsFindings(for: files) else { return false }
-    if let check { return !check.isOpen }
-    // From level 2 on, each DICOM series gets a typed row with its first files.
-    return hasTypedRows || !mayLeaveWithoutRows(files)
+    needsFindings(for: files) && check?.isOpen != true
   }
 }

@@ -13,7 +13,6 @@ struct JoinedRows: Sendable {
   let consents: [[UInt8]]
   let seriesCollection: String
   let isOwn: Bool
-  let hasTypedRows: Bool
   /// The row of the check of pixels. The view for researchers needs its own form too.
   private(set) var check: SeriesCheck?
   private(set) var isWithheld = false
@@ -50,7 +49,6 @@ struct JoinedRows: Sendable {
     consents = study.facts?.consents ?? []
     seriesCollection = series.facts?.collection ?? ""
     isOwn = ring.isAt(record.site)
-    hasTypedRows = record.rows.contains { $0.kind == .typed }
 
     let cipher = RowCipher(site: record.site, keys: ring)
     // A master must not pass the pseudonymised file off as the original.

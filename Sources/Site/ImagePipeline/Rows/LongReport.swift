@@ -29,11 +29,6 @@ public struct LongReport: Sendable {
     text = whole.value
   }
 
-  /// The label with as much of a file's text as format 1 holds.
-  var cutLabel: Label {
-    Label(key: label.key, value: text, edition: label.edition).cut(toBytes: Label.cutReportBytes)
-  }
-
   /// Returns the first versions of the rows with the text.
   public func rows() -> [PlainRow] {
     let bytes = Array(text.utf8)
@@ -97,9 +92,6 @@ public struct LongReport: Sendable {
 
   /// The error for a report whose rows cannot be read.
   public static let unreadable = PipelineError.sealBroken("the text of a long report")
-  /// The refusal of a long report at level 1.
-  public static let needsUpgrade = PipelineError.needsUpgrade(
-    "a report of more than \(Label.inlineReportBytes) bytes")
 }
 
 extension [Label] {
@@ -115,27 +107,14 @@ extension [Label] {
     return (zip(self, reports).map { $1?.label ?? $0 }, reports.compactMap { $0 })
   }
 
-  /// Returns the labels for a row. Throws if they exceed its limits, which at level 1 are those
-  /// that the daemons of that level can open.
-  public func fittingRow(hasTypedRows: Bool) throws(PipelineError) -> [Label] {
-    var labels = self
-    if !hasTypedRows {
-      if contains(where: \.isLongReport) { throw LongReport.needsUpgrade }
-      // A withdrawn report only keeps its former versions from returning.
-      while labels.count(where: \.isReport) > 1 {
-        guard let at = labels.firstIndex(where: { $0.isReport && $0.value.isEmpty }) else {
-          throw .needsUpgrade("a second report or an addendum")
-        }
-        labels.remove(at: at)
-      }
-    }
-    try labels.checkInPipeline()
-    guard labels.sizeBytes <= Label.maximumTotalBytes else {
+  /// Returns the labels for a row. Throws if they exceed its limits.
+  public func fittingRow() throws(PipelineError) -> [Label] {
+    try checkInPipeline()
+    guard sizeBytes <= Label.maximumTotalBytes else {
       throw .unusableLabels(
-        "labels and short reports have \(labels.sizeBytes) bytes; the limit is "
-          + "\(Label.maximumTotalBytes)")
+        "labels and short reports have \(sizeBytes) bytes; the limit is \(Label.maximumTotalBytes)")
     }
-    return labels
+    return self
   }
 }
 

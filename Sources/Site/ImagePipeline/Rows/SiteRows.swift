@@ -8,6 +8,7 @@ public struct SiteRows: Sendable {
   private let site: String
   private let keys: KeySource
   private let master: ServiceClient
+  private let hasLevel = Locked(false)
 
   /// The size limit of one answer, which bounds the memory that a master can take.
   private static let maximumBytes = 512 << 20
@@ -16,6 +17,23 @@ public struct SiteRows: Sendable {
     self.site = site
     self.keys = keys
     self.master = master
+  }
+
+  /// Throws `LevelTooLow` while the cluster is below the level that an owner's changes need. Once
+  /// the cluster has reached that level, the method makes no call.
+  public func requireLevel(_ context: CallContext) async throws {
+    if hasLevel.withLock({ $0 }) { return }
+    let unused = [UInt8](repeating: 0, count: ObjectLimits.tokenBytes)
+    let replies = try await collect(
+      MasterCloudMethods.lookup, LookupRequest(typedNames: [unused]), context)
+    let level = max(ClusterLevel.first, replies.last?.level ?? 0)
+    guard level >= ClusterLevel.ofTypedRows else {
+      throw RPCError(
+        .levelTooLow,
+        "the cluster is at level \(level), where this version only reads; install it on all"
+          + " machines, then run 'sfmedir admin upgrade'")
+    }
+    hasLevel.withLock { $0 = true }
   }
 
   /// Reads rows from the leader. Returns them encrypted, with a cipher that has the keys that they
