@@ -24,8 +24,7 @@ import Testing
     try await TestCluster.run(slaves: 4, preparing: frozen.unpack) { cluster in
       var others = try frozen.startMembers(["kce-2", "north-mo-9"], in: cluster)
       defer { for process in others { process.killIfRunning() } }
-      // The owner withdraws shared files until they have the present pseudonymised form.
-      try await frozen.expectAnswers(in: cluster, except: ["collection", "collections"])
+      try await frozen.expectAnswers(in: cluster, except: [])
       try await frozen.expectExport(from: cluster)
       let refused = try await cluster.run(["admin", "upgrade"])
       #expect(refused.status == 69, refused.comment)
@@ -35,7 +34,9 @@ import Testing
       try await eventually("the request for the upgrade") {
         try await cluster.follow(["sfmedir status"]).text.contains("finished: run 'sfmedir admin")
       }
-      try await frozen.expectSpoolNorthAndToken(in: cluster)
+      try await frozen.expectNorthAndToken(in: cluster)
+      let early = try await cluster.run(["admin", "study", "withhold", "--patient", "GOLD-3"])
+      #expect(early.status != 0 && early.comment.rawValue.contains("admin upgrade"), early.comment)
 
       try await cluster.killAllAndRestart()
       #expect(try await cluster.level() == 1)
@@ -44,6 +45,7 @@ import Testing
       }
       try await cluster.killAllAndRestart()
       #expect(try await cluster.level() == 2)
+      try await frozen.expectSpooledObject(in: cluster)
       try await cluster.uploadSeries(1)
       // The owner is writing the objects with outdated pseudonymised forms anew.
       try await frozen.expectAnswers(
@@ -69,7 +71,8 @@ import Testing
       try await frozen.expectAnswers(in: cluster, except: [])
       try await frozen.expectExport(from: cluster)
       others += try frozen.startMembers(["gateway-1"], in: cluster)
-      try await frozen.expectSpoolNorthAndToken(in: cluster)
+      try await frozen.expectSpooledObject(in: cluster)
+      try await frozen.expectNorthAndToken(in: cluster)
       #expect(try await cluster.level() == 2)
       try await eventually("equal states") { try await cluster.differingTables() == [] }
     }
@@ -152,11 +155,14 @@ private struct FrozenState {
     }
   }
 
-  /// Expects the object that waited at the gateway, the other site's file, and a valid token.
-  func expectSpoolNorthAndToken(in cluster: TestCluster) async throws {
+  func expectSpooledObject(in cluster: TestCluster) async throws {
     try await eventually("the object that waited at the gateway") {
       try await cluster.lines(of: ["ls"]).contains { $0["patient"]?.text == "GOLD-7" }
     }
+  }
+
+  /// Expects the other site's file, and a valid token.
+  func expectNorthAndToken(in cluster: TestCluster) async throws {
     let north = cluster.directory.path("dev/members/north-nora.toml")
     #expect(try await cluster.run(["ls", "--config", north]).summary["files"]?.number == 1)
     try await cluster.require([

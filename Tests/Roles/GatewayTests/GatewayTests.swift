@@ -50,6 +50,20 @@ import Testing
     }
   }
 
+  @Test func objectsWaitForTheUpgradeOfTheCluster() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.siteError = RPCError(.levelTooLow, "run 'sfmedir admin upgrade'") }
+      try await hospital.send([slice(1)])
+      // An object that fails for no known reason is refused after 8 streams.
+      await eventually { hospital.state.streams.count > 9 }
+      let status = hospital.gateway.status
+      #expect((status.waitingObjects, status.refusedObjects) == (1, 0))
+      #expect(status.problems.contains { $0.contains("admin upgrade") })
+      hospital.change { $0.siteError = nil }
+      await eventually { hospital.state.stored.count == 1 }
+    }
+  }
+
   @Test func aDroppedObjectIsNotCountedAsStored() async throws {
     try await Hospital.run { hospital in
       hospital.change { $0.erased = ["3.1"] }

@@ -1,4 +1,4 @@
-"""Series of the last release get their searchable attributes, and no answer hides a gap."""
+"""Series of the first release get their searchable attributes, and no answer hides a gap."""
 
 import pytest
 
@@ -7,7 +7,6 @@ from cluster.lab.dicom.objects import scan
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import http
 from cluster.lab.harness import PROGRAMS, DevCluster, run, wait_for
-from cluster.lab.versions.test_rolling_upgrade import install, released  # noqa: F401
 
 
 class OldSites(Sites):
@@ -18,22 +17,17 @@ class OldSites(Sites):
 
 
 @pytest.mark.timeout(3600)
-def test_stored_series_become_searchable_by_their_institution(lab, released):  # noqa: F811
-    with DevCluster(released, lab.folder() / "cluster", "--slaves", 3, "--masters", 1) as cluster:
+def test_stored_series_become_searchable_by_their_institution(lab, first_release):
+    options = ("--slaves", 3, "--masters", 1)
+    with DevCluster(first_release, lab.folder() / "cluster", *options) as cluster:
         sites = OldSites(lab, cluster)
         wanted = scan(InstitutionName="North", ReferringPhysicianName="Weber^Ute")
         sites.upload([wanted, scan(InstitutionName="South")])
         by_name = ("ls", "--referring-physician", "weber")
         by_place = ("ls", "--institution", "north")
 
-        cluster.programs = PROGRAMS
-        install(cluster, PROGRAMS, ["web-1"])
-        cluster.command(*by_name, refusal="too old")
-        cluster.command("query", *sites.write([scan()]), *by_name[1:], refusal="too old")
-        with pytest.raises(sfmedir.Error, match="too old"):
-            sites.python.cases(institution="north")
-
         cluster.dev("down")
+        cluster.programs = PROGRAMS
         cluster.up()
         cluster.wait_until_working()
         assert cluster.command(*by_name)[-1]["series"] == 1

@@ -1,4 +1,4 @@
-"""People whom the last release has confused (docs/design/patients.md#archives-of-format-1)."""
+"""People whom the first release has confused."""
 
 import json
 
@@ -6,13 +6,12 @@ import pytest
 
 from cluster.lab.dicom.objects import encoded, scan
 from cluster.lab.harness import PROGRAMS, DevCluster, wait_for
-from cluster.lab.versions.test_rolling_upgrade import released  # noqa: F401
 
 
 @pytest.mark.timeout(3600)
-def test_two_people_under_one_id_open_whole_and_can_be_split(lab, released):  # noqa: F811
+def test_two_people_under_one_id_open_whole_and_can_be_split(lab, first_release):
     options = ("--slaves", 3, "--masters", 1, "--no-web")
-    cluster = lab.enter_context(DevCluster(released, lab.folder(), *options))
+    cluster = lab.enter_context(DevCluster(first_release, lab.folder(), *options))
     folder = lab.folder()
 
     def store(name, **values):
@@ -42,7 +41,7 @@ def test_two_people_under_one_id_open_whole_and_can_be_split(lab, released):  # 
     cluster.up()
     cluster.wait_until_working()
     split = call("ChangePatients", act="split", subjects=[{"id": his["study_id"]}])
-    cluster.command("rm", "--erase", confused, refusal="several people")
+    cluster.command("rm", "--erase", confused, refusal="admin upgrade")
     cluster.command(*split, refusal="admin upgrade")
 
     cluster.command("admin", "upgrade")

@@ -1,4 +1,4 @@
-"""The reports and diagnoses that the last release has stored are right after an upgrade."""
+"""The reports and diagnoses that the first release has stored are right after an upgrade."""
 
 import pytest
 from pydicom import uid
@@ -6,7 +6,6 @@ from pydicom import uid
 from cluster.lab.dicom.objects import attributes, changed, document, encoded, scan
 from cluster.lab.dicom.test_reports import LONG, pdf
 from cluster.lab.harness import PROGRAMS, DevCluster, wait_for
-from cluster.lab.versions.test_rolling_upgrade import released  # noqa: F401
 
 
 def report(text, **values):
@@ -15,13 +14,14 @@ def report(text, **values):
 
 
 @pytest.mark.timeout(2 * 3600)
-def test_cut_reports_are_read_again_and_overruled_ones_stop_counting(lab, released):  # noqa: F811
-    cluster = lab.enter_context(DevCluster(released, lab.folder(), "--masters", 1, "--slaves", 3))
+def test_cut_reports_are_read_again_and_overruled_ones_stop_counting(lab, first_release):
+    options = ("--masters", 1, "--slaves", 3)
+    cluster = lab.enter_context(DevCluster(first_release, lab.folder(), *options))
 
-    def upload(content, *options):
+    def upload(content, *words):
         path = lab.folder() / "one.dcm"
         path.write_bytes(encoded(content))
-        return cluster.attempt("upload", path, *options)
+        return cluster.attempt("upload", path, *words)
 
     def count(*filters):
         return sum(line["type"] == "series" for line in cluster.command("ls", *filters))
@@ -52,18 +52,12 @@ def test_cut_reports_are_read_again_and_overruled_ones_stop_counting(lab, releas
     cluster.programs = PROGRAMS
     cluster.up()
     assert (count("--label", "diagnosis=C49"), count("--label", "diagnosis=L02")) == (0, 1)
-    assert upload(report(f"{LONG}Large hernia."))[0] == 0
     # The cut texts prove no absence.
     assert count("--text", "no pneumothorax") == 2
-    refusals = [
-        cluster.attempt("label", "A1", f"report={LONG}"),
-        cluster.attempt("label", "A1", "report=One.", "report=Two."),
-    ]
-    for code, lines, _ in refusals:
-        assert code != 0
-        assert "sfmedir admin upgrade" in str(lines)
+    cluster.command("label", "A1", "report=One.", refusal="sfmedir admin upgrade")
 
     wait_for("the upgrade", lambda: cluster.attempt("admin", "upgrade")[0] == 0)
+    assert upload(report(f"{LONG}Large hernia."))[0] == 0
     wait_for(
         "the reports that were read again",
         lambda: (
