@@ -1,4 +1,5 @@
 import Base
+import BoundedCache
 import Keys
 import Messages
 import RPC
@@ -8,9 +9,7 @@ import SiteRules
 /// Gets the findings of a series for a daemon that has one of its records.
 package final class FindingsSource: Sendable {
   private let rows: SiteRows
-  private let known = Locked<(series: [SeriesID: SeriesFindings], files: Int)>(([:], 0))
-
-  private static let maximumFiles = 100_000
+  private let known = Locked(BoundedCache<SeriesID, SeriesFindings>(capacityBytes: 16 << 20))
 
   /// - Parameter keys: keys that open the site's originals.
   package init(site: String, keys: KeySource, master: ServiceClient) {
@@ -39,8 +38,7 @@ package final class FindingsSource: Sendable {
     async throws -> SeriesFindings?
   {
     if first.pages == 0 { return SeriesFindings(first) }
-    if var kept = known.withLock({ $0.series[series] }), kept.check.pagesDigest == first.pagesDigest
-    {
+    if var kept = known.withLock({ $0.use(series) }), kept.check.pagesDigest == first.pagesDigest {
       kept.check = first
       return kept
     }
@@ -68,11 +66,7 @@ package final class FindingsSource: Sendable {
   }
 
   private func keep(_ findings: SeriesFindings, of series: SeriesID) {
-    let size = findings.files.values.reduce(0) { $0 + 1 + $1.found.count / 2 }
-    known.withLock { known in
-      if known.files + size > Self.maximumFiles { known = ([:], 0) }
-      known.series[series] = findings
-      known.files += size
-    }
+    let bytes = findings.files.values.reduce(0) { $0 + 160 + 80 * $1.found.count }
+    known.withLock { _ = $0.insert(findings, for: series, sizeBytes: bytes) }
   }
 }
