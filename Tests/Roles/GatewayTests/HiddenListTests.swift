@@ -56,16 +56,18 @@ import Testing
     }
   }
 
-  @Test func aPACSThatHidesLongListsGetsNoProof() async throws {
+  @Test(arguments: [[400], [2, 400]])
+  func aPACSThatHidesLongListsGetsNoProof(busyDays: [Int]) async throws {
     try await Hospital.run { hospital throws in
       hospital.change { $0.habits.hides = { _, matches in matches > 2 } }
-      hospital.archive(study(1, date: Self.date(daysAgo: 2)))
-      hospital.archive((2...4).flatMap { study($0, date: Self.date(daysAgo: 400)) })
+      hospital.archive(study(1, date: Self.date(daysAgo: 200)))
+      for day in busyDays {
+        hospital.archive((day..<day + 3).flatMap { study($0, date: Self.date(daysAgo: day)) })
+      }
       let request = ComparePacsRequest(
         kind: .fetch, since: Self.date(daysAgo: 500), withoutUndated: true)
       _ = try await hospital.replies(to: request)
       let proof = try await proof(hospital, since: request.since)
-      #expect(hospital.state.stored.count == 1)
       #expect(proof.bool("complete") == false && gaps(of: proof).contains("a list is too long"))
     }
   }

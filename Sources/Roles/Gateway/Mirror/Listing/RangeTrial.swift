@@ -10,6 +10,9 @@ struct RangeTrial {
   let lister: StudyLister
   /// The days on which studies are expected.
   let period: ClosedRange<Int>
+  /// The hospital's today may be tomorrow in UTC.
+  let today = min(
+    Int(Runtime.clock.wallMilliseconds() / 86_400_000) + 1, PACSStudy.allDays.upperBound)
 
   /// The days before and after a known study that are tried, the most first.
   private static let reaches = [PACSStudy.allDays.count, 1830, 183, 15, 3, 1, 0]
@@ -36,15 +39,28 @@ struct RangeTrial {
       return
     }
     try await measure(with: witness)
-    // One side of the study may have few others. A PACS that answers there limits the number of
-    // matches and not the width, so any busy day may look empty.
-    let ends = PACSStudy.allDays
-    for side in [min(ends.lowerBound, day)...day, day...max(ends.upperBound, day)]
-    where try await ask(side).count > 0 {
-      lister.habits.doubt =
-        "the PACS answers with no match if a list is too long, so no empty answer shows that it"
-        + " lacks studies; raise its limit for C-FIND"
+    if try await limitsWidth(witness, on: day) { return }
+    lister.habits.doubt =
+      "the PACS answers wide questions with no match, perhaps whenever a list is too long, so a"
+      + " busy day may look empty; raise its limits for C-FIND"
+  }
+
+  /// Returns whether the PACS hides a wide range although it can have no more matches than a narrow
+  /// one that it answers. Otherwise it may limit the number of matches, which no width respects.
+  private func limitsWidth(_ witness: PACSStudy, on day: Int) async throws -> Bool {
+    let all = PACSStudy.allDays
+    func hides(_ wide: Days, butNot narrow: Days, _ keys: DataSet) async throws -> Bool {
+      guard try await ask(narrow, keys).marks.contains(witness.uid.hashValue) else { return false }
+      let answer = try await ask(wide, keys)
+      return answer.count == 0 && answer.failure == nil
     }
+    // The future has no studies, and one patient has few.
+    if day <= today, try await hides(day...all.upperBound, butNot: day...today, PACSStudy.keys) {
+      return true
+    }
+    let patient = TextKey.patientID.value(of: witness)
+    guard !patient.isEmpty, !patient.contains(where: "*?".contains) else { return false }
+    return try await hides(all, butNot: day...day, PACSStudy.keys.with(.patientID, patient))
   }
 
   private func measure(with witness: PACSStudy) async throws {
@@ -62,8 +78,6 @@ struct RangeTrial {
   /// Returns a dated study from ever narrower ranges, which begin today and at the period's ends.
   private func search() async throws -> PACSStudy? {
     let all = PACSStudy.allDays
-    // The hospital's today may be tomorrow in UTC.
-    let today = Int(Runtime.clock.wallMilliseconds() / 86_400_000) + 1
     var ranges = period == all ? [] : [period]
     for (width, count) in Self.searches {
       for offset in stride(from: 0, to: width * count, by: width) {
@@ -80,7 +94,9 @@ struct RangeTrial {
     return nil
   }
 
-  private func ask(_ days: Days) async throws -> StudyLister.Answer {
-    try await lister.ask(dated: days, PACSStudy.keys, atMost: StudyLister.trialMatches)
+  private func ask(_ days: Days, _ keys: DataSet = PACSStudy.keys) async throws
+    -> StudyLister.Answer
+  {
+    try await lister.ask(dated: days, keys, atMost: StudyLister.trialMatches)
   }
 }
