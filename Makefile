@@ -1,7 +1,7 @@
 # Every target works from a fresh clone. 'make help' lists them.
 include cluster/lab/common.mk
 .DEFAULT_GOAL := help
-.PHONY: help demo test docs build deb release lint protos chaos paper bench check clean
+.PHONY: help demo debug test docs build deb release lint protos chaos paper bench check clean
 
 help: ## list the targets
 	@$(call list,Makefile,make ,15)
@@ -10,10 +10,15 @@ demo: ## run a whole cluster on this machine; IMAGES=DIR uses your images
 	@cluster/install-dependencies.sh
 	@BUILD_OPTIONS='$(BUILD_OPTIONS)' cluster/demo.sh
 
-test: ## run all tests; FILTER=RaftTests runs some
+debug: ## build all programs as 'make test' does, in .build/debug
+	@cluster/install-dependencies.sh
+	swift build $(BUILD_OPTIONS)
+
+test: export SFMEDIR_PART = $(shell cluster/test-targets.sh '$(FILTER)')
+test: ## run all tests; FILTER=RaftTests builds and runs only those
 	@cluster/install-dependencies.sh $(TEST_PACKAGES)
 	swift build --build-tests $(BUILD_OPTIONS)
-	@[ -e "$${XDG_CACHE_HOME:-$$HOME/.cache}/sfmedir/encoder.safetensors" ] || \
+	@[ -n "$$SFMEDIR_PART" ] || [ -e "$${XDG_CACHE_HOME:-$$HOME/.cache}/sfmedir/encoder.safetensors" ] || \
 	  .build/debug/sfmedir admin model fetch || echo "WARNING: the test of the real encoder is skipped"
 	swift test --skip-build $(if $(FILTER),--filter '$(FILTER)')
 
@@ -76,7 +81,7 @@ check: ## run a check that 'make test' leaves out; WHAT=name, or nothing for the
 
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
-	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs .build-lab \
+	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs .build-lab .build-protos \
 	  .build-deb-key .build-release .build-servers .build-site \
 	  cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* cluster/lab/.build-cache \
 	  cluster/lab/bench/rpc/.build-grpc-cpp cluster/lab/bench/rpc/grpc-swift/.build

@@ -483,10 +483,20 @@ for target in package.targets where target.swiftSettings == nil {
   if !isC { target.swiftSettings = house }
 }
 
+let archivePrograms = ["sfmedir"]
+  + ["kce", "mcs", "scs", "mo", "mu", "pacs", "web", "reader", "detector"].map { "sfmedir-\($0)" }
+/// The programs that a target of the tests starts.
+let startedPrograms = [
+  "ClusterTests": archivePrograms
+    + ["learn", "coordinator", "participant", "trainer"].map { "sfmedir-\($0)" },
+  "ImageTestSupport": ["sfmedir-reader"],
+  "LabTests": ["sfmedir-simulator", "sfmedir-reader"],
+  "MessagesTests": ["wiregen"],
+]
+
 // SFMEDIR_PART keeps only what the named parts or targets need, as in `demo,AuditTests`.
 let parts = [
-  "demo": ["sfmedir"]
-    + ["kce", "mcs", "scs", "mo", "mu", "web", "reader", "detector"].map { "sfmedir-\($0)" },
+  "demo": archivePrograms,
   "rpc": ["InteropTests", "MessagesTests", "MonitoringTests", "RPCTests", "TransportTests",
     "wiregen"],
   "deephash": ["DeepHashTests", "HashTrainingTests", "ImagingTests", "SimilarityTests"],
@@ -501,6 +511,7 @@ if let names = Context.environment["SFMEDIR_PART"], !names.isEmpty {
   var needed: Set<String> = []
   while let name = pending.popLast() {
     guard needed.insert(name).inserted else { continue }
+    pending += startedPrograms[name] ?? []
     let dependencies = package.targets.first { $0.name == name }?.dependencies ?? []
     for case .byNameItem(let name, _) in dependencies { pending.append(name) }
   }

@@ -35,6 +35,8 @@ class Incoming:
         self.left += back
         return back
 
+SITE_VERSION = 3
+
 
 class Call:
     """One call, with queues of outgoing and received parts."""
@@ -156,7 +158,8 @@ class Session:
         self.out += encode_frame(kind, stream, payload, flags)
 
     def start(self, version=VERSION):
-        hello = self.schemas.message("Hello")(protocol_version=version, **self.limits._asdict())
+        hello = self.schemas.message("Hello")(
+            protocol_version=version, site_version=SITE_VERSION, **self.limits._asdict())
         self.write(HELLO, 0, hello.SerializeToString())
 
     def open(self, name, timeout, local_timeout=None, stream=None, metadata=()):

@@ -45,19 +45,39 @@ struct Manifest {
     }
   }
 
-  /// Dependencies on a layer below, and between two roles.
+  /// Dependencies on a layer below, between two roles, and between features.
   var upwardDependencies: [Problem] {
     let layerOf = Dictionary(uniqueKeysWithValues: targets.map { ($0.name, $0.layer) })
     return targets.flatMap { target -> [Problem] in
       guard let own = target.layer.flatMap(layers.firstIndex) else { return [] }
       return target.dependencies.filter { name in
         guard let layer = layerOf[name] else { return false }
-        let parts = ["ImageUser": "Catalogue", "MasterCloud": "MasterState", "WebServer": "CPage"]
-        let isPart = parts[target.name] == name
-        let joinsRoles = layer == "Roles" && target.layer == "Roles" && !isPart
+        let joinsRoles =
+          layer == "Roles" && target.layer == "Roles" && !Self.role(target.name, mayImport: name)
         return joinsRoles || layer.flatMap(layers.firstIndex) ?? .max > own
       }.map { file.problem(target.line, "\(target.name) must not import \($0): move the code up") }
     }
+  }
+
+  /// Whether one module of the layer `Roles` may import another. A daemon's wiring imports its core
+  /// and its features. A feature imports only the core, and the core no feature.
+  static func role(_ module: String, mayImport other: String) -> Bool {
+    if other == "Catalogue" { return module == "ImageUser" || module.hasPrefix("User") }
+    for daemon in ["Owner", "User"] where other.hasPrefix(daemon) {
+      return module == "Image" + daemon || module.hasPrefix(daemon) && other == daemon + "Core"
+    }
+    return ["MasterCloud": "MasterState", "WebServer": "CPage"][module] == other
+  }
+
+  /// Returns all modules that a target imports, directly or through others.
+  func reach(of name: String) -> Set<String> {
+    var reached: Set<String> = []
+    var pending = [name]
+    while let next = pending.popLast() {
+      let direct = targets.first { $0.name == next }?.dependencies ?? []
+      pending += direct.filter { reached.insert($0).inserted }
+    }
+    return reached
   }
 
   /// Packages whose version can change without a commit.

@@ -133,6 +133,25 @@ import Testing
       ])
   }
 
+  @Test func featuresImportOnlyTheirCore() throws {
+    let manifest = Manifest(
+      try file(
+        "Package.swift",
+        """
+        layer("Roles", [
+          .target(name: "OwnerCore", dependencies: ["OwnerPixels"]),
+          .target(name: "OwnerPixels", dependencies: ["OwnerCore", "OwnerReview", "UserCore"]),
+          .target(name: "OwnerReview", dependencies: ["OwnerCore", "ImageOwner"]),
+          .target(name: "UserCore"),
+          .target(name: "ImageOwner", dependencies: ["OwnerCore", "OwnerPixels", "OwnerReview"])])
+        """))
+    #expect(
+      manifest.upwardDependencies.map { $0.text.prefix { $0 != ":" } } == [
+        "OwnerCore must not import OwnerPixels", "OwnerPixels must not import OwnerReview",
+        "OwnerPixels must not import UserCore", "OwnerReview must not import ImageOwner",
+      ])
+  }
+
   @Test func documentsNameFilesAndHeadingsThatExist() throws {
     // This file itself must not name documents that do not exist.
     let docs = "docs"

@@ -51,6 +51,13 @@ import Testing
       "move what \(door) needs to Cases or SiteClient")
   }
 
+  @Test(arguments: ["sfmedir-kce", "sfmedir-mcs", "sfmedir-scs"])
+  func aMessageOfASiteRecompilesNoOtherDaemon(program: String) throws {
+    let manifest = Manifest(try #require(Repository.sources.first { $0.path == "Package.swift" }))
+    let modules = manifest.reach(of: program)
+    #expect(modules.contains("CWire") && modules.isDisjoint(with: ["SiteMessages", "CSiteWire"]))
+  }
+
   @Test func noProgramOfTheArchiveLinksTraining() throws {
     let manifest = Manifest(try #require(Repository.sources.first { $0.path == "Package.swift" }))
     // No layer imports from a later one, so this order leaves Learning to the lab.

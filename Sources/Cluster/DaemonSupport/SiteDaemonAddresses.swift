@@ -44,8 +44,8 @@ public struct SiteDaemonAddress: Sendable {
   public func channel(of node: Node, _ dialer: Dialer) -> Channel {
     let own = node.identity
     let bulletin = node.bulletin
-    return dialer.channel(
-      expecting: PeerExpectation(cluster: own.cluster, role: role, site: own.site)
-    ) { named.isEmpty ? bulletin.withLock { $0.daemons(role) } : named }
+    var expectation = PeerExpectation(cluster: own.cluster, role: role, site: own.site)
+    expectation.needsOwnVersion = true
+    return dialer.channel(expecting: expectation) { named.isEmpty ? bulletin.withLock { $0.daemons(role) } : named }
   }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Cases
 import Catalogue
 import Messages
 import SearchBench
@@ -33,20 +34,20 @@ struct BenchCatalogueCommand: ToolCommand {
 
   private static let filters: KeyValuePairs<String, SeriesFilter> = [
     "no filter": SeriesFilter(),
-    "axial CT, as a query": SeriesFilter(modalities: ["CT", ""], planes: ["axial", ""]),
+    "axial CT, as a query": SeriesFilter().with(.modality, ["CT", ""]).with(.plane, ["axial", ""]),
     "chest CT, F, 43 to 67": SeriesFilter(
       modalities: ["CT"], bodyParts: ["CHEST"], sexes: ["F"], ages: AgeRange(least: 43, most: 67)),
-    "MR of one year": SeriesFilter(modalities: ["MR"], since: 20_190_101, until: 20_191_231),
+    "MR of one year": SeriesFilter(since: 20_190_101, until: 20_191_231).with(.modality, ["MR"]),
     "one diagnosis": SeriesFilter(labels: [Label(key: "diagnosis", value: "C17")]),
     "one patient": SeriesFilter(patients: ["P0000123"]),
-    "two large sets without a common series": SeriesFilter(modalities: ["DX"], planes: ["axial"]),
+    "two large sets without a common series": SeriesFilter().with(.modality, ["DX"]).with(.plane, ["axial"]),
     "a frequent word": SeriesFilter(text: "left"),
     "a finding without another": SeriesFilter(text: "left mass, no effusion"),
     "a finding that excludes itself": SeriesFilter(text: "nodule, no nodule"),
     "frequent words, rarely in one clause": SeriesFilter(text: "left right normal lung mass"),
     "a quotation": SeriesFilter(text: "\"no pleural effusion\""),
     "the same, as on the page": SeriesFilter(text: "\"no pleural effusion\"", consented: true),
-    "CT with a nodule": SeriesFilter(modalities: ["CT"], text: "nodule"),
+    "CT with a nodule": SeriesFilter(text: "nodule").with(.modality, ["CT"]),
     "three words": SeriesFilter(text: "left pleural effusion"),
     "two rare words": SeriesFilter(text: "term7000 term9000"),
     "two frequent words without a common series": SeriesFilter(text: "axial coronal"),

@@ -63,6 +63,6 @@ extension OwnerLink {
   }
 
   private func ask(_ question: ExclusionQuestion) async throws -> TrainingAnswer {
-    try await ask(about: .exclusions(question), timeout: .seconds(60))
+    try await ask(ImageOwnerMethods.checkExclusions, question)
   }
 }

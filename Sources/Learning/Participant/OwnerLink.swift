@@ -14,19 +14,14 @@ struct OwnerLink: Sendable {
   /// answers too slowly counts as busy.
   func isUploading() async -> Bool {
     do {
-      return try await ask(about: nil, timeout: .seconds(2)).isUploading
+      return try await ask(ImageOwnerMethods.checkUploads, Empty(), seconds: 2).isUploading
     } catch {
       return (error as? RPCError)?.code == .deadlineExceeded
     }
   }
 
-  func ask(about subject: TrainingQuestion.Subject?, timeout: Duration) async throws
-    -> TrainingAnswer
-  {
-    let call = try await channel.open(
-      ImageOwnerMethods.supportTraining, CallOptions(timeout: timeout))
-    try await call.sendLast(TrainingQuestion(subject: subject))
-    return try await call.receiveOnly()
+  func ask<Request>(_ method: Method<Request, TrainingAnswer>, _ request: Request, seconds: Int = 60) async throws -> TrainingAnswer {
+    try await channel.unary(method, request, CallOptions(timeout: .seconds(seconds)))
   }
 
   /// Asks the owner about a head. `pooled` has the moments of the question's pooled sums, if any.
@@ -36,10 +31,10 @@ struct OwnerLink: Sendable {
     answer: HeadAnswer, moments: [Float]
   ) {
     let call = try await channel.open(
-      ImageOwnerMethods.supportTraining, CallOptions(timeout: .seconds(3600)))
+      ImageOwnerMethods.contributeToHead, CallOptions(timeout: .seconds(3600)))
     defer { call.cancel() }
     do {
-      try await call.send(TrainingQuestion(subject: .head(question)))
+      try await call.send(question)
       if !pooled.isEmpty { try await call.send(bulk: pooled) }
       try await call.finishSending()
       guard let answer = try await call.receiveMessage()?.head else {

@@ -28,7 +28,7 @@ extension OwnerLink {
   fileprivate func record(_ terms: CampaignTerms, _ names: ExclusionQuestion?) async throws {
     let record = TrainingRecord(
       campaign: terms.name, termsDigest: terms.digest, isHead: terms.head != nil, pictures: names)
-    _ = try await ask(about: .record(record), timeout: .seconds(60))
+    _ = try await ask(ImageOwnerMethods.recordTraining, record)
   }
 }
 

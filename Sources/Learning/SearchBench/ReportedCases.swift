@@ -39,7 +39,7 @@ struct ReportedCases: Sendable {
   /// fetched later, and only into memory.
   init(of site: Site, named name: String, modalities: [String], limit: Int) async throws {
     let site = site.with(purpose: .browsing)
-    var filter = SeriesFilter(modalities: modalities, sites: [name], searchable: true)
+    var filter = SeriesFilter(sites: [name], searchable: true).with(.modality, modalities)
     filter.labels = [Label(key: Label.report, value: "")]
     definitions = try await site.findings(after: nil).definitions
     for series in try await site.list(ListSeriesRequest(filter: filter, limit: UInt32(limit)))

@@ -133,6 +133,36 @@ void   sfmedir__v1__check_instances_reply__init
   static const Sfmedir__V1__CheckInstancesReply init_value = SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__check_barred_request__init
+                     (Sfmedir__V1__CheckBarredRequest         *message)
+{
+  static const Sfmedir__V1__CheckBarredRequest init_value = SFMEDIR__V1__CHECK_BARRED_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__check_barred_reply__init
+                     (Sfmedir__V1__CheckBarredReply         *message)
+{
+  static const Sfmedir__V1__CheckBarredReply init_value = SFMEDIR__V1__CHECK_BARRED_REPLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__compare_studies_request__init
+                     (Sfmedir__V1__CompareStudiesRequest         *message)
+{
+  static const Sfmedir__V1__CompareStudiesRequest init_value = SFMEDIR__V1__COMPARE_STUDIES_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__compare_studies_reply__init
+                     (Sfmedir__V1__CompareStudiesReply         *message)
+{
+  static const Sfmedir__V1__CompareStudiesReply init_value = SFMEDIR__V1__COMPARE_STUDIES_REPLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__bucket_lag__init
+                     (Sfmedir__V1__BucketLag         *message)
+{
+  static const Sfmedir__V1__BucketLag init_value = SFMEDIR__V1__BUCKET_LAG__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__instance_state__init
                      (Sfmedir__V1__InstanceState         *message)
 {
@@ -253,10 +283,28 @@ void   sfmedir__v1__due_question__init
   static const Sfmedir__V1__DueQuestion init_value = SFMEDIR__V1__DUE_QUESTION__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__retention_request__init
-                     (Sfmedir__V1__RetentionRequest         *message)
+void   sfmedir__v1__rule_request__init
+                     (Sfmedir__V1__RuleRequest         *message)
 {
-  static const Sfmedir__V1__RetentionRequest init_value = SFMEDIR__V1__RETENTION_REQUEST__INIT;
+  static const Sfmedir__V1__RuleRequest init_value = SFMEDIR__V1__RULE_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__end_retention_request__init
+                     (Sfmedir__V1__EndRetentionRequest         *message)
+{
+  static const Sfmedir__V1__EndRetentionRequest init_value = SFMEDIR__V1__END_RETENTION_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__import_hold_request__init
+                     (Sfmedir__V1__ImportHoldRequest         *message)
+{
+  static const Sfmedir__V1__ImportHoldRequest init_value = SFMEDIR__V1__IMPORT_HOLD_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__confirm_date_request__init
+                     (Sfmedir__V1__ConfirmDateRequest         *message)
+{
+  static const Sfmedir__V1__ConfirmDateRequest init_value = SFMEDIR__V1__CONFIRM_DATE_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__retention_reply__init
@@ -307,6 +355,42 @@ void   sfmedir__v1__list_entries_reply__init
   static const Sfmedir__V1__ListEntriesReply init_value = SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__erasure_subjects__init
+                     (Sfmedir__V1__ErasureSubjects         *message)
+{
+  static const Sfmedir__V1__ErasureSubjects init_value = SFMEDIR__V1__ERASURE_SUBJECTS__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__report_text__init
+                     (Sfmedir__V1__ReportText         *message)
+{
+  static const Sfmedir__V1__ReportText init_value = SFMEDIR__V1__REPORT_TEXT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__page_request__init
+                     (Sfmedir__V1__PageRequest         *message)
+{
+  static const Sfmedir__V1__PageRequest init_value = SFMEDIR__V1__PAGE_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__waiting_report_page__init
+                     (Sfmedir__V1__WaitingReportPage         *message)
+{
+  static const Sfmedir__V1__WaitingReportPage init_value = SFMEDIR__V1__WAITING_REPORT_PAGE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__kept_out_page__init
+                     (Sfmedir__V1__KeptOutPage         *message)
+{
+  static const Sfmedir__V1__KeptOutPage init_value = SFMEDIR__V1__KEPT_OUT_PAGE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__kept_out_import__init
+                     (Sfmedir__V1__KeptOutImport         *message)
+{
+  static const Sfmedir__V1__KeptOutImport init_value = SFMEDIR__V1__KEPT_OUT_IMPORT__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__head_status__init
                      (Sfmedir__V1__HeadStatus         *message)
 {
@@ -329,12 +413,6 @@ void   sfmedir__v1__encoder_status__init
                      (Sfmedir__V1__EncoderStatus         *message)
 {
   static const Sfmedir__V1__EncoderStatus init_value = SFMEDIR__V1__ENCODER_STATUS__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__training_question__init
-                     (Sfmedir__V1__TrainingQuestion         *message)
-{
-  static const Sfmedir__V1__TrainingQuestion init_value = SFMEDIR__V1__TRAINING_QUESTION__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__training_record__init
@@ -2367,7 +2445,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_study__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[3] =
 {
   {
     "instance_uids",
@@ -2405,70 +2483,16 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "studies",
-    15,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__CheckInstancesRequest, n_studies),
-    offsetof(Sfmedir__V1__CheckInstancesRequest, studies),
-    &sfmedir__v1__listed_study__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "spool",
-    16,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CheckInstancesRequest, spool),
-    &sfmedir__v1__spool_question__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "compared",
-    55,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__CheckInstancesRequest, n_compared),
-    offsetof(Sfmedir__V1__CheckInstancesRequest, compared),
-    &sfmedir__v1__listed_study__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "reads_content",
-    56,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CheckInstancesRequest, reads_content),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__check_instances_request__field_indices_by_name[] = {
-  5,   /* field[5] = compared */
   0,   /* field[0] = instance_uids */
-  6,   /* field[6] = reads_content */
   2,   /* field[2] = series_uid */
-  4,   /* field[4] = spool */
-  3,   /* field[3] = studies */
   1,   /* field[1] = study_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 15, 3 },
-  { 55, 5 },
-  { 0, 7 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor =
 {
@@ -2478,10 +2502,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descripto
   "Sfmedir__V1__CheckInstancesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesRequest),
-  7,
+  3,
   sfmedir__v1__check_instances_request__field_descriptors,
   sfmedir__v1__check_instances_request__field_indices_by_name,
-  3,  sfmedir__v1__check_instances_request__number_ranges,
+  1,  sfmedir__v1__check_instances_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2703,7 +2727,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__spool_answer__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__spool_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[2] =
 {
   {
     "instances",
@@ -2713,18 +2737,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_
     offsetof(Sfmedir__V1__CheckInstancesReply, n_instances),
     offsetof(Sfmedir__V1__CheckInstancesReply, instances),
     &sfmedir__v1__instance_state__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "bucket_lag_milliseconds",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CheckInstancesReply, bucket_lag_milliseconds),
-    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2741,57 +2753,16 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "barred_studies",
-    15,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__CheckInstancesReply, n_barred_studies),
-    offsetof(Sfmedir__V1__CheckInstancesReply, barred_studies),
-    &sfmedir__v1__store_reply__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "spool",
-    16,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CheckInstancesReply, spool),
-    &sfmedir__v1__spool_answer__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "compared",
-    55,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__CheckInstancesReply, n_compared),
-    offsetof(Sfmedir__V1__CheckInstancesReply, compared),
-    &sfmedir__v1__stored_study__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__check_instances_reply__field_indices_by_name[] = {
-  3,   /* field[3] = barred_studies */
-  1,   /* field[1] = bucket_lag_milliseconds */
-  5,   /* field[5] = compared */
   0,   /* field[0] = instances */
-  2,   /* field[2] = removed */
-  4,   /* field[4] = spool */
+  1,   /* field[1] = removed */
 };
-static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 15, 3 },
-  { 55, 5 },
-  { 0, 6 }
+  { 3, 1 },
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor =
 {
@@ -2801,11 +2772,214 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   "Sfmedir__V1__CheckInstancesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesReply),
-  6,
+  2,
   sfmedir__v1__check_instances_reply__field_descriptors,
   sfmedir__v1__check_instances_reply__field_indices_by_name,
-  3,  sfmedir__v1__check_instances_reply__number_ranges,
+  2,  sfmedir__v1__check_instances_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_barred_request__field_descriptors[1] =
+{
+  {
+    "studies",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckBarredRequest, n_studies),
+    offsetof(Sfmedir__V1__CheckBarredRequest, studies),
+    &sfmedir__v1__listed_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__check_barred_request__field_indices_by_name[] = {
+  0,   /* field[0] = studies */
+};
+static const ProtobufCIntRange sfmedir__v1__check_barred_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__check_barred_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CheckBarredRequest",
+  "CheckBarredRequest",
+  "Sfmedir__V1__CheckBarredRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CheckBarredRequest),
+  1,
+  sfmedir__v1__check_barred_request__field_descriptors,
+  sfmedir__v1__check_barred_request__field_indices_by_name,
+  1,  sfmedir__v1__check_barred_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_barred_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_barred_reply__field_descriptors[1] =
+{
+  {
+    "studies",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckBarredReply, n_studies),
+    offsetof(Sfmedir__V1__CheckBarredReply, studies),
+    &sfmedir__v1__store_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__check_barred_reply__field_indices_by_name[] = {
+  0,   /* field[0] = studies */
+};
+static const ProtobufCIntRange sfmedir__v1__check_barred_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__check_barred_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CheckBarredReply",
+  "CheckBarredReply",
+  "Sfmedir__V1__CheckBarredReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CheckBarredReply),
+  1,
+  sfmedir__v1__check_barred_reply__field_descriptors,
+  sfmedir__v1__check_barred_reply__field_indices_by_name,
+  1,  sfmedir__v1__check_barred_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_barred_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__compare_studies_request__field_descriptors[2] =
+{
+  {
+    "studies",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CompareStudiesRequest, n_studies),
+    offsetof(Sfmedir__V1__CompareStudiesRequest, studies),
+    &sfmedir__v1__listed_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reads_content",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CompareStudiesRequest, reads_content),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__compare_studies_request__field_indices_by_name[] = {
+  1,   /* field[1] = reads_content */
+  0,   /* field[0] = studies */
+};
+static const ProtobufCIntRange sfmedir__v1__compare_studies_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__compare_studies_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CompareStudiesRequest",
+  "CompareStudiesRequest",
+  "Sfmedir__V1__CompareStudiesRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CompareStudiesRequest),
+  2,
+  sfmedir__v1__compare_studies_request__field_descriptors,
+  sfmedir__v1__compare_studies_request__field_indices_by_name,
+  1,  sfmedir__v1__compare_studies_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__compare_studies_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__compare_studies_reply__field_descriptors[1] =
+{
+  {
+    "studies",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CompareStudiesReply, n_studies),
+    offsetof(Sfmedir__V1__CompareStudiesReply, studies),
+    &sfmedir__v1__stored_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__compare_studies_reply__field_indices_by_name[] = {
+  0,   /* field[0] = studies */
+};
+static const ProtobufCIntRange sfmedir__v1__compare_studies_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__compare_studies_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CompareStudiesReply",
+  "CompareStudiesReply",
+  "Sfmedir__V1__CompareStudiesReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CompareStudiesReply),
+  1,
+  sfmedir__v1__compare_studies_reply__field_descriptors,
+  sfmedir__v1__compare_studies_reply__field_indices_by_name,
+  1,  sfmedir__v1__compare_studies_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__compare_studies_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__bucket_lag__field_descriptors[1] =
+{
+  {
+    "milliseconds",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BucketLag, milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__bucket_lag__field_indices_by_name[] = {
+  0,   /* field[0] = milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__bucket_lag__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__bucket_lag__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.BucketLag",
+  "BucketLag",
+  "Sfmedir__V1__BucketLag",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__BucketLag),
+  1,
+  sfmedir__v1__bucket_lag__field_descriptors,
+  sfmedir__v1__bucket_lag__field_indices_by_name,
+  1,  sfmedir__v1__bucket_lag__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__bucket_lag__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[6] =
@@ -3439,7 +3613,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__waiting_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__waiting_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descriptors[3] =
 {
   {
     "command",
@@ -3477,29 +3651,16 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "previewed",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__LabelRequest, n_previewed),
-    offsetof(Sfmedir__V1__LabelRequest, previewed),
-    &sfmedir__v1__label_change__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__label_request__field_indices_by_name[] = {
   1,   /* field[1] = changes */
   0,   /* field[0] = command */
-  3,   /* field[3] = previewed */
   2,   /* field[2] = verbatim */
 };
 static const ProtobufCIntRange sfmedir__v1__label_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor =
 {
@@ -3509,7 +3670,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor =
   "Sfmedir__V1__LabelRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LabelRequest),
-  4,
+  3,
   sfmedir__v1__label_request__field_descriptors,
   sfmedir__v1__label_request__field_indices_by_name,
   1,  sfmedir__v1__label_request__number_ranges,
@@ -3709,7 +3870,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__remove_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__remove_request__field_descriptors[2] =
 {
   {
     "command",
@@ -3735,42 +3896,15 @@ static const ProtobufCFieldDescriptor sfmedir__v1__remove_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "restores",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RemoveRequest, restores),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "imported",
-    15,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RemoveRequest, n_imported),
-    offsetof(Sfmedir__V1__RemoveRequest, imported),
-    &sfmedir__v1__kept_out__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__remove_request__field_indices_by_name[] = {
   0,   /* field[0] = command */
-  3,   /* field[3] = imported */
-  2,   /* field[2] = restores */
   1,   /* field[1] = targets */
 };
-static const ProtobufCIntRange sfmedir__v1__remove_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__remove_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 15, 3 },
-  { 0, 4 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor =
 {
@@ -3780,10 +3914,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor =
   "Sfmedir__V1__RemoveRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RemoveRequest),
-  4,
+  2,
   sfmedir__v1__remove_request__field_descriptors,
   sfmedir__v1__remove_request__field_indices_by_name,
-  2,  sfmedir__v1__remove_request__number_ranges,
+  1,  sfmedir__v1__remove_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__remove_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4185,7 +4319,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_patients_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__change_patients_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_patients_request__field_descriptors[3] =
 {
   {
     "command",
@@ -4195,18 +4329,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_patients_request__fiel
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__ChangePatientsRequest, command),
     NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "act",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ChangePatientsRequest, act),
-    &sfmedir__v1__patient_act__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -4237,15 +4359,15 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_patients_request__fiel
   },
 };
 static const unsigned sfmedir__v1__change_patients_request__field_indices_by_name[] = {
-  1,   /* field[1] = act */
   0,   /* field[0] = command */
-  3,   /* field[3] = into */
-  2,   /* field[2] = subjects */
+  2,   /* field[2] = into */
+  1,   /* field[1] = subjects */
 };
-static const ProtobufCIntRange sfmedir__v1__change_patients_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__change_patients_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 3, 1 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descriptor =
 {
@@ -4255,14 +4377,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descripto
   "Sfmedir__V1__ChangePatientsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ChangePatientsRequest),
-  4,
+  3,
   sfmedir__v1__change_patients_request__field_descriptors,
   sfmedir__v1__change_patients_request__field_indices_by_name,
-  1,  sfmedir__v1__change_patients_request__number_ranges,
+  2,  sfmedir__v1__change_patients_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__change_patients_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__hold_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__hold_request__field_descriptors[3] =
 {
   {
     "targets",
@@ -4288,15 +4410,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__hold_request__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "command",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HoldRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__hold_request__field_indices_by_name[] = {
+  2,   /* field[2] = command */
   1,   /* field[1] = reason */
   0,   /* field[0] = targets */
 };
 static const ProtobufCIntRange sfmedir__v1__hold_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__hold_request__descriptor =
 {
@@ -4306,7 +4441,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__hold_request__descriptor =
   "Sfmedir__V1__HoldRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HoldRequest),
-  2,
+  3,
   sfmedir__v1__hold_request__field_descriptors,
   sfmedir__v1__hold_request__field_indices_by_name,
   1,  sfmedir__v1__hold_request__number_ranges,
@@ -4364,7 +4499,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__due_question__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__due_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__retention_request__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__rule_request__field_descriptors[2] =
 {
   {
     "command",
@@ -4372,191 +4507,200 @@ static const ProtobufCFieldDescriptor sfmedir__v1__retention_request__field_desc
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RetentionRequest, command),
+    offsetof(Sfmedir__V1__RuleRequest, command),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "list_rules",
+    "rule",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, list_rules),
-    &sfmedir__v1__empty__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "list_holds",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, list_holds),
-    &sfmedir__v1__empty__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "set_rule",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, set_rule),
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RuleRequest, rule),
     &sfmedir__v1__retention_rule__descriptor,
     NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__rule_request__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = rule */
+};
+static const ProtobufCIntRange sfmedir__v1__rule_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__rule_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RuleRequest",
+  "RuleRequest",
+  "Sfmedir__V1__RuleRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RuleRequest),
+  2,
+  sfmedir__v1__rule_request__field_descriptors,
+  sfmedir__v1__rule_request__field_indices_by_name,
+  1,  sfmedir__v1__rule_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__rule_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__end_retention_request__field_descriptors[2] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EndRetentionRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "remove_rule",
-    5,
+    "name",
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, remove_rule),
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EndRetentionRequest, name),
     NULL,
     &protobuf_c_empty_string,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__end_retention_request__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = name */
+};
+static const ProtobufCIntRange sfmedir__v1__end_retention_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__end_retention_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.EndRetentionRequest",
+  "EndRetentionRequest",
+  "Sfmedir__V1__EndRetentionRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__EndRetentionRequest),
+  2,
+  sfmedir__v1__end_retention_request__field_descriptors,
+  sfmedir__v1__end_retention_request__field_indices_by_name,
+  1,  sfmedir__v1__end_retention_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__end_retention_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__import_hold_request__field_descriptors[2] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportHoldRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "hold",
-    6,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, hold),
-    &sfmedir__v1__hold_request__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "release",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, release),
-    NULL,
-    &protobuf_c_empty_string,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "due",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, due),
-    &sfmedir__v1__due_question__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "erasure",
-    9,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, erasure),
-    &sfmedir__v1__erasure_order__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "confirmed_day",
-    10,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, confirmed_day),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "export_holds",
-    90,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, export_holds),
-    &sfmedir__v1__hold_export__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "import_hold",
-    91,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, import_hold),
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportHoldRequest, hold),
     &sfmedir__v1__carried_hold__descriptor,
     NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__import_hold_request__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = hold */
+};
+static const ProtobufCIntRange sfmedir__v1__import_hold_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__import_hold_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ImportHoldRequest",
+  "ImportHoldRequest",
+  "Sfmedir__V1__ImportHoldRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ImportHoldRequest),
+  2,
+  sfmedir__v1__import_hold_request__field_descriptors,
+  sfmedir__v1__import_hold_request__field_indices_by_name,
+  1,  sfmedir__v1__import_hold_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__import_hold_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__confirm_date_request__field_descriptors[2] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ConfirmDateRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "import_rule",
-    92,
+    "day",
+    2,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RetentionRequest, act_case),
-    offsetof(Sfmedir__V1__RetentionRequest, import_rule),
-    &sfmedir__v1__retention_rule__descriptor,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ConfirmDateRequest, day),
     NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    NULL,
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__retention_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__confirm_date_request__field_indices_by_name[] = {
   0,   /* field[0] = command */
-  9,   /* field[9] = confirmed_day */
-  7,   /* field[7] = due */
-  8,   /* field[8] = erasure */
-  10,   /* field[10] = export_holds */
-  5,   /* field[5] = hold */
-  11,   /* field[11] = import_hold */
-  12,   /* field[12] = import_rule */
-  2,   /* field[2] = list_holds */
-  1,   /* field[1] = list_rules */
-  6,   /* field[6] = release */
-  4,   /* field[4] = remove_rule */
-  3,   /* field[3] = set_rule */
+  1,   /* field[1] = day */
 };
-static const ProtobufCIntRange sfmedir__v1__retention_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__confirm_date_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 90, 10 },
-  { 0, 13 }
+  { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__retention_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__confirm_date_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RetentionRequest",
-  "RetentionRequest",
-  "Sfmedir__V1__RetentionRequest",
+  "sfmedir.v1.ConfirmDateRequest",
+  "ConfirmDateRequest",
+  "Sfmedir__V1__ConfirmDateRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__RetentionRequest),
-  13,
-  sfmedir__v1__retention_request__field_descriptors,
-  sfmedir__v1__retention_request__field_indices_by_name,
-  2,  sfmedir__v1__retention_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__retention_request__init,
+  sizeof(Sfmedir__V1__ConfirmDateRequest),
+  2,
+  sfmedir__v1__confirm_date_request__field_descriptors,
+  sfmedir__v1__confirm_date_request__field_indices_by_name,
+  1,  sfmedir__v1__confirm_date_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__confirm_date_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__retention_reply__field_descriptors[8] =
@@ -5101,7 +5245,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__undo_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__undo_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[6] =
 {
   {
     "after",
@@ -5175,73 +5319,19 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "only_subjects",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListEntriesRequest, only_subjects),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "kept_out",
-    15,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListEntriesRequest, kept_out),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "long_report",
-    20,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListEntriesRequest, long_report),
-    &sfmedir__v1__label__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "waiting",
-    21,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListEntriesRequest, waiting),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__list_entries_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
-  7,   /* field[7] = kept_out */
   1,   /* field[1] = limit */
-  8,   /* field[8] = long_report */
   2,   /* field[2] = maximum_age_milliseconds */
-  6,   /* field[6] = only_subjects */
   3,   /* field[3] = removed */
   4,   /* field[4] = target */
-  9,   /* field[9] = waiting */
   5,   /* field[5] = with_stored_labels */
 };
-static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 15, 7 },
-  { 20, 8 },
-  { 0, 10 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
 {
@@ -5251,10 +5341,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
   "Sfmedir__V1__ListEntriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesRequest),
-  10,
+  6,
   sfmedir__v1__list_entries_request__field_descriptors,
   sfmedir__v1__list_entries_request__field_indices_by_name,
-  3,  sfmedir__v1__list_entries_request__number_ranges,
+  1,  sfmedir__v1__list_entries_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_entries_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -5533,7 +5623,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[2] =
 {
   {
     "files",
@@ -5559,108 +5649,15 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "subject_ids",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__ListEntriesReply, n_subject_ids),
-    offsetof(Sfmedir__V1__ListEntriesReply, subject_ids),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "erased_patients",
-    15,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListEntriesReply, n_erased_patients),
-    offsetof(Sfmedir__V1__ListEntriesReply, erased_patients),
-    &sfmedir__v1__erased_patient__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "kept_out",
-    16,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListEntriesReply, n_kept_out),
-    offsetof(Sfmedir__V1__ListEntriesReply, kept_out),
-    &sfmedir__v1__kept_out__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "kept_out_after",
-    17,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListEntriesReply, kept_out_after),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "report_text",
-    20,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListEntriesReply, report_text),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "waiting",
-    21,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListEntriesReply, n_waiting),
-    offsetof(Sfmedir__V1__ListEntriesReply, waiting),
-    &sfmedir__v1__waiting_report__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "waiting_after",
-    22,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListEntriesReply, waiting_after),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__list_entries_reply__field_indices_by_name[] = {
-  3,   /* field[3] = erased_patients */
   0,   /* field[0] = files */
-  4,   /* field[4] = kept_out */
-  5,   /* field[5] = kept_out_after */
   1,   /* field[1] = more */
-  6,   /* field[6] = report_text */
-  2,   /* field[2] = subject_ids */
-  7,   /* field[7] = waiting */
-  8,   /* field[8] = waiting_after */
 };
-static const ProtobufCIntRange sfmedir__v1__list_entries_reply__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_entries_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 15, 3 },
-  { 20, 6 },
-  { 0, 9 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
 {
@@ -5670,11 +5667,291 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
   "Sfmedir__V1__ListEntriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesReply),
-  9,
+  2,
   sfmedir__v1__list_entries_reply__field_descriptors,
   sfmedir__v1__list_entries_reply__field_indices_by_name,
-  3,  sfmedir__v1__list_entries_reply__number_ranges,
+  1,  sfmedir__v1__list_entries_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_entries_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_subjects__field_descriptors[2] =
+{
+  {
+    "subject_ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ErasureSubjects, n_subject_ids),
+    offsetof(Sfmedir__V1__ErasureSubjects, subject_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erased_patients",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ErasureSubjects, n_erased_patients),
+    offsetof(Sfmedir__V1__ErasureSubjects, erased_patients),
+    &sfmedir__v1__erased_patient__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__erasure_subjects__field_indices_by_name[] = {
+  1,   /* field[1] = erased_patients */
+  0,   /* field[0] = subject_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__erasure_subjects__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__erasure_subjects__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ErasureSubjects",
+  "ErasureSubjects",
+  "Sfmedir__V1__ErasureSubjects",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ErasureSubjects),
+  2,
+  sfmedir__v1__erasure_subjects__field_descriptors,
+  sfmedir__v1__erasure_subjects__field_indices_by_name,
+  1,  sfmedir__v1__erasure_subjects__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__erasure_subjects__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__report_text__field_descriptors[1] =
+{
+  {
+    "text",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportText, text),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__report_text__field_indices_by_name[] = {
+  0,   /* field[0] = text */
+};
+static const ProtobufCIntRange sfmedir__v1__report_text__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__report_text__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReportText",
+  "ReportText",
+  "Sfmedir__V1__ReportText",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReportText),
+  1,
+  sfmedir__v1__report_text__field_descriptors,
+  sfmedir__v1__report_text__field_indices_by_name,
+  1,  sfmedir__v1__report_text__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__report_text__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__page_request__field_descriptors[1] =
+{
+  {
+    "after",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PageRequest, after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__page_request__field_indices_by_name[] = {
+  0,   /* field[0] = after */
+};
+static const ProtobufCIntRange sfmedir__v1__page_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__page_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PageRequest",
+  "PageRequest",
+  "Sfmedir__V1__PageRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PageRequest),
+  1,
+  sfmedir__v1__page_request__field_descriptors,
+  sfmedir__v1__page_request__field_indices_by_name,
+  1,  sfmedir__v1__page_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__page_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__waiting_report_page__field_descriptors[2] =
+{
+  {
+    "reports",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__WaitingReportPage, n_reports),
+    offsetof(Sfmedir__V1__WaitingReportPage, reports),
+    &sfmedir__v1__waiting_report__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "next",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingReportPage, next),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__waiting_report_page__field_indices_by_name[] = {
+  1,   /* field[1] = next */
+  0,   /* field[0] = reports */
+};
+static const ProtobufCIntRange sfmedir__v1__waiting_report_page__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__waiting_report_page__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.WaitingReportPage",
+  "WaitingReportPage",
+  "Sfmedir__V1__WaitingReportPage",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__WaitingReportPage),
+  2,
+  sfmedir__v1__waiting_report_page__field_descriptors,
+  sfmedir__v1__waiting_report_page__field_indices_by_name,
+  1,  sfmedir__v1__waiting_report_page__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__waiting_report_page__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__kept_out_page__field_descriptors[2] =
+{
+  {
+    "parts",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptOutPage, n_parts),
+    offsetof(Sfmedir__V1__KeptOutPage, parts),
+    &sfmedir__v1__kept_out__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "next",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptOutPage, next),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__kept_out_page__field_indices_by_name[] = {
+  1,   /* field[1] = next */
+  0,   /* field[0] = parts */
+};
+static const ProtobufCIntRange sfmedir__v1__kept_out_page__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__kept_out_page__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptOutPage",
+  "KeptOutPage",
+  "Sfmedir__V1__KeptOutPage",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeptOutPage),
+  2,
+  sfmedir__v1__kept_out_page__field_descriptors,
+  sfmedir__v1__kept_out_page__field_indices_by_name,
+  1,  sfmedir__v1__kept_out_page__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__kept_out_page__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__kept_out_import__field_descriptors[2] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptOutImport, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "parts",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptOutImport, n_parts),
+    offsetof(Sfmedir__V1__KeptOutImport, parts),
+    &sfmedir__v1__kept_out__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__kept_out_import__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = parts */
+};
+static const ProtobufCIntRange sfmedir__v1__kept_out_import__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__kept_out_import__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptOutImport",
+  "KeptOutImport",
+  "Sfmedir__V1__KeptOutImport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeptOutImport),
+  2,
+  sfmedir__v1__kept_out_import__field_descriptors,
+  sfmedir__v1__kept_out_import__field_indices_by_name,
+  1,  sfmedir__v1__kept_out_import__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__kept_out_import__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__head_status__field_descriptors[8] =
@@ -6353,71 +6630,6 @@ const ProtobufCMessageDescriptor sfmedir__v1__encoder_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__encoder_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__training_question__field_descriptors[3] =
-{
-  {
-    "exclusions",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__TrainingQuestion, subject_case),
-    offsetof(Sfmedir__V1__TrainingQuestion, exclusions),
-    &sfmedir__v1__exclusion_question__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "head",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__TrainingQuestion, subject_case),
-    offsetof(Sfmedir__V1__TrainingQuestion, head),
-    &sfmedir__v1__head_question__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "record",
-    14,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__TrainingQuestion, subject_case),
-    offsetof(Sfmedir__V1__TrainingQuestion, record),
-    &sfmedir__v1__training_record__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__training_question__field_indices_by_name[] = {
-  0,   /* field[0] = exclusions */
-  1,   /* field[1] = head */
-  2,   /* field[2] = record */
-};
-static const ProtobufCIntRange sfmedir__v1__training_question__number_ranges[2 + 1] =
-{
-  { 1, 0 },
-  { 14, 2 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.TrainingQuestion",
-  "TrainingQuestion",
-  "Sfmedir__V1__TrainingQuestion",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__TrainingQuestion),
-  3,
-  sfmedir__v1__training_question__field_descriptors,
-  sfmedir__v1__training_question__field_indices_by_name,
-  2,  sfmedir__v1__training_question__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__training_question__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor sfmedir__v1__training_record__field_descriptors[4] =
 {
   {
@@ -7081,82 +7293,114 @@ const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__training_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__patient_act__enum_values_by_number[5] =
-{
-  { "PATIENT_ACT_UNSPECIFIED", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_UNSPECIFIED", 0 },
-  { "PATIENT_ACT_MERGE", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_MERGE", 1 },
-  { "PATIENT_ACT_SPLIT", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_SPLIT", 2 },
-  { "PATIENT_ACT_MOVE", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_MOVE", 3 },
-  { "PATIENT_ACT_CONFIRM", "SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_CONFIRM", 4 },
-};
-static const ProtobufCIntRange sfmedir__v1__patient_act__value_ranges[] = {
-{0, 0},{0, 5}
-};
-static const ProtobufCEnumValueIndex sfmedir__v1__patient_act__enum_values_by_name[5] =
-{
-  { "PATIENT_ACT_CONFIRM", 4 },
-  { "PATIENT_ACT_MERGE", 1 },
-  { "PATIENT_ACT_MOVE", 3 },
-  { "PATIENT_ACT_SPLIT", 2 },
-  { "PATIENT_ACT_UNSPECIFIED", 0 },
-};
-const ProtobufCEnumDescriptor sfmedir__v1__patient_act__descriptor =
-{
-  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.PatientAct",
-  "PatientAct",
-  "Sfmedir__V1__PatientAct",
-  "sfmedir.v1",
-  5,
-  sfmedir__v1__patient_act__enum_values_by_number,
-  5,
-  sfmedir__v1__patient_act__enum_values_by_name,
-  1,
-  sfmedir__v1__patient_act__value_ranges,
-  NULL,NULL,NULL,NULL   /* reserved[1234] */
-};
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[19] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[52] =
 {
   { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
   { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
   { "CheckInstances", &sfmedir__v1__check_instances_request__descriptor, &sfmedir__v1__check_instances_reply__descriptor },
+  { "CheckBarred", &sfmedir__v1__check_barred_request__descriptor, &sfmedir__v1__check_barred_reply__descriptor },
+  { "CompareStudies", &sfmedir__v1__compare_studies_request__descriptor, &sfmedir__v1__compare_studies_reply__descriptor },
+  { "CheckSpool", &sfmedir__v1__spool_question__descriptor, &sfmedir__v1__spool_answer__descriptor },
+  { "GetBucketLag", &sfmedir__v1__empty__descriptor, &sfmedir__v1__bucket_lag__descriptor },
   { "Remove", &sfmedir__v1__remove_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "Restore", &sfmedir__v1__remove_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "ExportKeptOut", &sfmedir__v1__page_request__descriptor, &sfmedir__v1__kept_out_page__descriptor },
+  { "ImportKeptOut", &sfmedir__v1__kept_out_import__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "FindErasureSubjects", &sfmedir__v1__subject_target__descriptor, &sfmedir__v1__erasure_subjects__descriptor },
   { "Move", &sfmedir__v1__move_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "CheckPixels", &sfmedir__v1__check_pixels_request__descriptor, &sfmedir__v1__check_pixels_reply__descriptor },
+  { "GetPixelStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__pixel_status__descriptor },
   { "Withhold", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "ListObjections", &sfmedir__v1__empty__descriptor, &sfmedir__v1__objections__descriptor },
   { "GetPatients", &sfmedir__v1__get_patients_request__descriptor, &sfmedir__v1__patient_report__descriptor },
-  { "ChangePatients", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
-  { "Review", &sfmedir__v1__review_request__descriptor, &sfmedir__v1__review_reply__descriptor },
-  { "Retention", &sfmedir__v1__retention_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "MergePatients", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "SplitPatient", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "MoveStudies", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "ConfirmPatients", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "ListReviewGroups", &sfmedir__v1__review_limit__descriptor, &sfmedir__v1__review_reply__descriptor },
+  { "ListReviewPictures", &sfmedir__v1__review_selection__descriptor, &sfmedir__v1__review_reply__descriptor },
+  { "ListReviewEvents", &sfmedir__v1__review_limit__descriptor, &sfmedir__v1__review_reply__descriptor },
+  { "DecideReview", &sfmedir__v1__review_request__descriptor, &sfmedir__v1__review_reply__descriptor },
+  { "ListRules", &sfmedir__v1__empty__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "SetRule", &sfmedir__v1__rule_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "RemoveRule", &sfmedir__v1__end_retention_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "ImportRule", &sfmedir__v1__rule_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "ListDue", &sfmedir__v1__due_question__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "ConfirmDate", &sfmedir__v1__confirm_date_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "ListHolds", &sfmedir__v1__empty__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "FindHolds", &sfmedir__v1__erasure_order__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "PlaceHolds", &sfmedir__v1__hold_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "ReleaseHold", &sfmedir__v1__end_retention_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "ExportHolds", &sfmedir__v1__hold_export__descriptor, &sfmedir__v1__retention_reply__descriptor },
+  { "ImportHold", &sfmedir__v1__import_hold_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
   { "SetLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "PreviewLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "ReadReport", &sfmedir__v1__label__descriptor, &sfmedir__v1__report_text__descriptor },
+  { "ListWaitingReports", &sfmedir__v1__page_request__descriptor, &sfmedir__v1__waiting_report_page__descriptor },
   { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
+  { "PlanUndo", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "Undo", &sfmedir__v1__undo_request__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "ListEntries", &sfmedir__v1__list_entries_request__descriptor, &sfmedir__v1__list_entries_reply__descriptor },
   { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
-  { "SupportTraining", &sfmedir__v1__training_question__descriptor, &sfmedir__v1__training_answer__descriptor },
+  { "CheckUploads", &sfmedir__v1__empty__descriptor, &sfmedir__v1__training_answer__descriptor },
+  { "CheckExclusions", &sfmedir__v1__exclusion_question__descriptor, &sfmedir__v1__training_answer__descriptor },
+  { "RecordTraining", &sfmedir__v1__training_record__descriptor, &sfmedir__v1__training_answer__descriptor },
+  { "ContributeToHead", &sfmedir__v1__head_question__descriptor, &sfmedir__v1__training_answer__descriptor },
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
-  9,        /* ChangePatients */
+  3,        /* CheckBarred */
+  48,        /* CheckExclusions */
   1,        /* CheckFiles */
   2,        /* CheckInstances */
-  5,        /* CheckPixels */
-  16,        /* CompleteID */
-  8,        /* GetPatients */
-  13,        /* History */
-  15,        /* ListEntries */
-  7,        /* ListObjections */
-  4,        /* Move */
-  18,        /* OwnerStatus */
-  3,        /* Remove */
-  11,        /* Retention */
-  10,        /* Review */
-  12,        /* SetLabels */
+  13,        /* CheckPixels */
+  5,        /* CheckSpool */
+  47,        /* CheckUploads */
+  4,        /* CompareStudies */
+  46,        /* CompleteID */
+  31,        /* ConfirmDate */
+  21,        /* ConfirmPatients */
+  50,        /* ContributeToHead */
+  25,        /* DecideReview */
+  36,        /* ExportHolds */
+  9,        /* ExportKeptOut */
+  11,        /* FindErasureSubjects */
+  33,        /* FindHolds */
+  6,        /* GetBucketLag */
+  17,        /* GetPatients */
+  14,        /* GetPixelStatus */
+  42,        /* History */
+  37,        /* ImportHold */
+  10,        /* ImportKeptOut */
+  29,        /* ImportRule */
+  30,        /* ListDue */
+  45,        /* ListEntries */
+  32,        /* ListHolds */
+  16,        /* ListObjections */
+  24,        /* ListReviewEvents */
+  22,        /* ListReviewGroups */
+  23,        /* ListReviewPictures */
+  26,        /* ListRules */
+  41,        /* ListWaitingReports */
+  18,        /* MergePatients */
+  12,        /* Move */
+  20,        /* MoveStudies */
+  51,        /* OwnerStatus */
+  34,        /* PlaceHolds */
+  43,        /* PlanUndo */
+  39,        /* PreviewLabels */
+  40,        /* ReadReport */
+  49,        /* RecordTraining */
+  35,        /* ReleaseHold */
+  7,        /* Remove */
+  28,        /* RemoveRule */
+  8,        /* Restore */
+  38,        /* SetLabels */
+  27,        /* SetRule */
+  19,        /* SplitPatient */
   0,        /* Store */
-  17,        /* SupportTraining */
-  14,        /* Undo */
-  6         /* Withhold */
+  44,        /* Undo */
+  15         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
 {
@@ -7165,7 +7409,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  19,
+  52,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

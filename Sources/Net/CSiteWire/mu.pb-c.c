@@ -79,6 +79,12 @@ void   sfmedir__v1__list_series_request__init
   static const Sfmedir__V1__ListSeriesRequest init_value = SFMEDIR__V1__LIST_SERIES_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__list_priors_request__init
+                     (Sfmedir__V1__ListPriorsRequest         *message)
+{
+  static const Sfmedir__V1__ListPriorsRequest init_value = SFMEDIR__V1__LIST_PRIORS_REQUEST__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__quality_request__init
                      (Sfmedir__V1__QualityRequest         *message)
 {
@@ -253,10 +259,16 @@ void   sfmedir__v1__change_list_request__init
   static const Sfmedir__V1__ChangeListRequest init_value = SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__datasets_request__init
-                     (Sfmedir__V1__DatasetsRequest         *message)
+void   sfmedir__v1__freeze_dataset_request__init
+                     (Sfmedir__V1__FreezeDatasetRequest         *message)
 {
-  static const Sfmedir__V1__DatasetsRequest init_value = SFMEDIR__V1__DATASETS_REQUEST__INIT;
+  static const Sfmedir__V1__FreezeDatasetRequest init_value = SFMEDIR__V1__FREEZE_DATASET_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__delete_dataset_request__init
+                     (Sfmedir__V1__DeleteDatasetRequest         *message)
+{
+  static const Sfmedir__V1__DeleteDatasetRequest init_value = SFMEDIR__V1__DELETE_DATASET_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__site_setting__init
@@ -546,56 +558,8 @@ const ProtobufCMessageDescriptor sfmedir__v1__attribute_coverage__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__attribute_coverage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[20] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[16] =
 {
-  {
-    "modalities",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__SeriesFilter, n_modalities),
-    offsetof(Sfmedir__V1__SeriesFilter, modalities),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "planes",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__SeriesFilter, n_planes),
-    offsetof(Sfmedir__V1__SeriesFilter, planes),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "body_parts",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__SeriesFilter, n_body_parts),
-    offsetof(Sfmedir__V1__SeriesFilter, body_parts),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sexes",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__SeriesFilter, n_sexes),
-    offsetof(Sfmedir__V1__SeriesFilter, sexes),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
   {
     "sites",
     5,
@@ -790,33 +754,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
   },
 };
 static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
-  9,   /* field[9] = ages */
-  18,   /* field[18] = attributes */
-  2,   /* field[2] = body_parts */
-  5,   /* field[5] = collections */
-  13,   /* field[13] = consented */
-  17,   /* field[17] = find */
-  15,   /* field[15] = fragments */
-  16,   /* field[16] = ids */
-  8,   /* field[8] = labels */
-  0,   /* field[0] = modalities */
-  7,   /* field[7] = names */
-  6,   /* field[6] = patients */
-  1,   /* field[1] = planes */
-  14,   /* field[14] = searchable */
-  3,   /* field[3] = sexes */
-  10,   /* field[10] = since */
-  4,   /* field[4] = sites */
-  12,   /* field[12] = text */
-  11,   /* field[11] = until */
-  19,   /* field[19] = verdicts */
+  5,   /* field[5] = ages */
+  14,   /* field[14] = attributes */
+  1,   /* field[1] = collections */
+  9,   /* field[9] = consented */
+  13,   /* field[13] = find */
+  11,   /* field[11] = fragments */
+  12,   /* field[12] = ids */
+  4,   /* field[4] = labels */
+  3,   /* field[3] = names */
+  2,   /* field[2] = patients */
+  10,   /* field[10] = searchable */
+  6,   /* field[6] = since */
+  0,   /* field[0] = sites */
+  8,   /* field[8] = text */
+  7,   /* field[7] = until */
+  15,   /* field[15] = verdicts */
 };
 static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[3 + 1] =
 {
-  { 1, 0 },
-  { 30, 18 },
-  { 45, 19 },
-  { 0, 20 }
+  { 5, 0 },
+  { 30, 14 },
+  { 45, 15 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
 {
@@ -826,7 +786,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   "Sfmedir__V1__SeriesFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesFilter),
-  20,
+  16,
   sfmedir__v1__series_filter__field_descriptors,
   sfmedir__v1__series_filter__field_indices_by_name,
   3,  sfmedir__v1__series_filter__number_ranges,
@@ -1363,7 +1323,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__apart_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[13] =
 {
   {
     "filter",
@@ -1414,18 +1374,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "after",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListSeriesRequest, after),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "with_counts",
     6,
     PROTOBUF_C_LABEL_NONE,
@@ -1468,18 +1416,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__ListSeriesRequest, with_features),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "pseudonymised",
-    10,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListSeriesRequest, pseudonymised),
     NULL,
     NULL,
     0,             /* flags */
@@ -1545,70 +1481,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "with_priors",
-    100,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListSeriesRequest, with_priors),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "levels_against",
-    101,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListSeriesRequest, levels_against),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "quality",
-    120,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListSeriesRequest, quality),
-    &sfmedir__v1__quality_request__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
-  4,   /* field[4] = after */
-  13,   /* field[13] = cursor */
+  11,   /* field[11] = cursor */
   0,   /* field[0] = filter */
-  6,   /* field[6] = ids */
-  16,   /* field[16] = levels_against */
+  5,   /* field[5] = ids */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
-  9,   /* field[9] = pseudonymised */
-  10,   /* field[10] = purpose */
-  17,   /* field[17] = quality */
-  7,   /* field[7] = recent */
-  14,   /* field[14] = with_apart */
-  5,   /* field[5] = with_counts */
-  8,   /* field[8] = with_features */
+  8,   /* field[8] = purpose */
+  6,   /* field[6] = recent */
+  12,   /* field[12] = with_apart */
+  4,   /* field[4] = with_counts */
+  7,   /* field[7] = with_features */
   2,   /* field[2] = with_files */
-  11,   /* field[11] = with_omissions */
-  15,   /* field[15] = with_priors */
-  12,   /* field[12] = with_studies */
+  9,   /* field[9] = with_omissions */
+  10,   /* field[10] = with_studies */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[4 + 1] =
 {
   { 1, 0 },
-  { 45, 14 },
-  { 100, 15 },
-  { 120, 17 },
-  { 0, 18 }
+  { 6, 4 },
+  { 11, 8 },
+  { 45, 12 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1618,14 +1513,65 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  18,
+  13,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
   4,  sfmedir__v1__list_series_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__quality_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_priors_request__field_descriptors[2] =
+{
+  {
+    "listing",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListPriorsRequest, listing),
+    &sfmedir__v1__list_series_request__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "levels_against",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListPriorsRequest, levels_against),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_priors_request__field_indices_by_name[] = {
+  1,   /* field[1] = levels_against */
+  0,   /* field[0] = listing */
+};
+static const ProtobufCIntRange sfmedir__v1__list_priors_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_priors_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListPriorsRequest",
+  "ListPriorsRequest",
+  "Sfmedir__V1__ListPriorsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListPriorsRequest),
+  2,
+  sfmedir__v1__list_priors_request__field_descriptors,
+  sfmedir__v1__list_priors_request__field_indices_by_name,
+  1,  sfmedir__v1__list_priors_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_priors_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__quality_request__field_descriptors[4] =
 {
   {
     "key",
@@ -1651,15 +1597,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__quality_request__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "filter",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRequest, filter),
+    &sfmedir__v1__series_filter__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "purpose",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QualityRequest, purpose),
+    &sfmedir__v1__purpose__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__quality_request__field_indices_by_name[] = {
+  2,   /* field[2] = filter */
   1,   /* field[1] = ids */
   0,   /* field[0] = key */
+  3,   /* field[3] = purpose */
 };
 static const ProtobufCIntRange sfmedir__v1__quality_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__quality_request__descriptor =
 {
@@ -1669,7 +1641,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__quality_request__descriptor =
   "Sfmedir__V1__QualityRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QualityRequest),
-  2,
+  4,
   sfmedir__v1__quality_request__field_descriptors,
   sfmedir__v1__quality_request__field_indices_by_name,
   1,  sfmedir__v1__quality_request__number_ranges,
@@ -2087,7 +2059,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[13] =
 {
   {
     "items",
@@ -2097,18 +2069,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     offsetof(Sfmedir__V1__ListSeriesReply, n_items),
     offsetof(Sfmedir__V1__ListSeriesReply, items),
     &sfmedir__v1__listed_item__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "next",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListSeriesReply, next),
-    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2259,29 +2219,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
   },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
-  10,   /* field[10] = apart */
-  11,   /* field[11] = apart_counts */
-  4,   /* field[4] = as_of_milliseconds */
-  2,   /* field[2] = counts */
-  9,   /* field[9] = coverage */
+  9,   /* field[9] = apart */
+  10,   /* field[10] = apart_counts */
+  3,   /* field[3] = as_of_milliseconds */
+  1,   /* field[1] = counts */
+  8,   /* field[8] = coverage */
   0,   /* field[0] = items */
-  3,   /* field[3] = listed */
-  1,   /* field[1] = next */
-  8,   /* field[8] = next_cursor */
-  6,   /* field[6] = omissions */
-  5,   /* field[5] = omitted_files */
-  12,   /* field[12] = quality */
-  13,   /* field[13] = quality_summary */
-  7,   /* field[7] = studies */
+  2,   /* field[2] = listed */
+  7,   /* field[7] = next_cursor */
+  5,   /* field[5] = omissions */
+  4,   /* field[4] = omitted_files */
+  11,   /* field[11] = quality */
+  12,   /* field[12] = quality_summary */
+  6,   /* field[6] = studies */
 };
-static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[5 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[6 + 1] =
 {
   { 1, 0 },
-  { 12, 6 },
-  { 30, 9 },
-  { 45, 10 },
-  { 120, 12 },
-  { 0, 14 }
+  { 3, 1 },
+  { 12, 5 },
+  { 30, 8 },
+  { 45, 9 },
+  { 120, 11 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -2291,10 +2251,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  14,
+  13,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
-  5,  sfmedir__v1__list_series_reply__number_ranges,
+  6,  sfmedir__v1__list_series_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_series_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3388,7 +3348,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[7] =
 {
   {
     "file_id",
@@ -3451,18 +3411,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descr
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "pseudonymised",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetFileRequest, pseudonymised),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "purpose",
     7,
     PROTOBUF_C_LABEL_NONE,
@@ -3489,19 +3437,19 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descr
 };
 static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
-  7,   /* field[7] = frozen */
+  6,   /* field[6] = frozen */
   2,   /* field[2] = further_ids */
   1,   /* field[1] = maximum_age_milliseconds */
-  5,   /* field[5] = pseudonymised */
-  6,   /* field[6] = purpose */
+  5,   /* field[5] = purpose */
   4,   /* field[4] = recent */
   3,   /* field[3] = uncompressed */
 };
-static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 115, 7 },
-  { 0, 8 }
+  { 7, 5 },
+  { 115, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
 {
@@ -3511,10 +3459,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
   "Sfmedir__V1__GetFileRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFileRequest),
-  8,
+  7,
   sfmedir__v1__get_file_request__field_descriptors,
   sfmedir__v1__get_file_request__field_indices_by_name,
-  2,  sfmedir__v1__get_file_request__number_ranges,
+  3,  sfmedir__v1__get_file_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_file_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4098,7 +4046,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_frame_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptors[10] =
 {
   {
     "size_bytes",
@@ -4220,18 +4168,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "is_for_research",
-    110,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FrameReply, is_for_research),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__frame_reply__field_indices_by_name[] = {
   4,   /* field[4] = bits */
@@ -4242,15 +4178,13 @@ static const unsigned sfmedir__v1__frame_reply__field_indices_by_name[] = {
   7,   /* field[7] = frame_number */
   8,   /* field[8] = frames */
   2,   /* field[2] = height */
-  10,   /* field[10] = is_for_research */
   0,   /* field[0] = size_bytes */
   1,   /* field[1] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__frame_reply__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__frame_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 110, 10 },
-  { 0, 11 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor =
 {
@@ -4260,10 +4194,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor =
   "Sfmedir__V1__FrameReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FrameReply),
-  11,
+  10,
   sfmedir__v1__frame_reply__field_descriptors,
   sfmedir__v1__frame_reply__field_indices_by_name,
-  2,  sfmedir__v1__frame_reply__number_ranges,
+  1,  sfmedir__v1__frame_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__frame_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4577,7 +4511,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__case_list__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_lists_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_lists_request__field_descriptors[1] =
 {
   {
     "list_id",
@@ -4591,27 +4525,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_lists_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "of_site",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetListsRequest, of_site),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__get_lists_request__field_indices_by_name[] = {
   0,   /* field[0] = list_id */
-  1,   /* field[1] = of_site */
 };
 static const ProtobufCIntRange sfmedir__v1__get_lists_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 1 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor =
 {
@@ -4621,7 +4542,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor =
   "Sfmedir__V1__GetListsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetListsRequest),
-  2,
+  1,
   sfmedir__v1__get_lists_request__field_descriptors,
   sfmedir__v1__get_lists_request__field_indices_by_name,
   1,  sfmedir__v1__get_lists_request__number_ranges,
@@ -4771,94 +4692,93 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_list_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__datasets_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__freeze_dataset_request__field_descriptors[2] =
 {
   {
-    "list",
+    "plan",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
-    offsetof(Sfmedir__V1__DatasetsRequest, list),
-    &sfmedir__v1__dataset_listing__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "read",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
-    offsetof(Sfmedir__V1__DatasetsRequest, read),
-    &sfmedir__v1__dataset_reading__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "freeze",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
-    offsetof(Sfmedir__V1__DatasetsRequest, freeze),
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FreezeDatasetRequest, plan),
     &sfmedir__v1__dataset_plan__descriptor,
     NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "discard",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__DatasetsRequest, action_case),
-    offsetof(Sfmedir__V1__DatasetsRequest, discard),
-    NULL,
-    &protobuf_c_empty_string,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "filter",
-    5,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DatasetsRequest, filter),
+    offsetof(Sfmedir__V1__FreezeDatasetRequest, filter),
     &sfmedir__v1__series_filter__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__datasets_request__field_indices_by_name[] = {
-  3,   /* field[3] = discard */
-  4,   /* field[4] = filter */
-  2,   /* field[2] = freeze */
-  0,   /* field[0] = list */
-  1,   /* field[1] = read */
+static const unsigned sfmedir__v1__freeze_dataset_request__field_indices_by_name[] = {
+  1,   /* field[1] = filter */
+  0,   /* field[0] = plan */
 };
-static const ProtobufCIntRange sfmedir__v1__datasets_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__freeze_dataset_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__datasets_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__freeze_dataset_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DatasetsRequest",
-  "DatasetsRequest",
-  "Sfmedir__V1__DatasetsRequest",
+  "sfmedir.v1.FreezeDatasetRequest",
+  "FreezeDatasetRequest",
+  "Sfmedir__V1__FreezeDatasetRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__DatasetsRequest),
-  5,
-  sfmedir__v1__datasets_request__field_descriptors,
-  sfmedir__v1__datasets_request__field_indices_by_name,
-  1,  sfmedir__v1__datasets_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__datasets_request__init,
+  sizeof(Sfmedir__V1__FreezeDatasetRequest),
+  2,
+  sfmedir__v1__freeze_dataset_request__field_descriptors,
+  sfmedir__v1__freeze_dataset_request__field_indices_by_name,
+  1,  sfmedir__v1__freeze_dataset_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__freeze_dataset_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__delete_dataset_request__field_descriptors[1] =
+{
+  {
+    "reference",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DeleteDatasetRequest, reference),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__delete_dataset_request__field_indices_by_name[] = {
+  0,   /* field[0] = reference */
+};
+static const ProtobufCIntRange sfmedir__v1__delete_dataset_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__delete_dataset_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DeleteDatasetRequest",
+  "DeleteDatasetRequest",
+  "Sfmedir__V1__DeleteDatasetRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DeleteDatasetRequest),
+  1,
+  sfmedir__v1__delete_dataset_request__field_descriptors,
+  sfmedir__v1__delete_dataset_request__field_indices_by_name,
+  1,  sfmedir__v1__delete_dataset_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__delete_dataset_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__site_setting__field_descriptors[2] =
@@ -5124,7 +5044,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[17] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[25] =
 {
   { "GetGrowth", &sfmedir__v1__empty__descriptor, &sfmedir__v1__growth_reply__descriptor },
   { "SyncSettings", &sfmedir__v1__site_settings__descriptor, &sfmedir__v1__site_settings__descriptor },
@@ -5132,36 +5052,52 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "GetFrame", &sfmedir__v1__get_frame_request__descriptor, &sfmedir__v1__frame_reply__descriptor },
   { "GetLists", &sfmedir__v1__get_lists_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "ChangeList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
-  { "Findings", &sfmedir__v1__findings_request__descriptor, &sfmedir__v1__findings_reply__descriptor },
-  { "Datasets", &sfmedir__v1__datasets_request__descriptor, &sfmedir__v1__datasets_reply__descriptor },
+  { "ExportLists", &sfmedir__v1__empty__descriptor, &sfmedir__v1__case_list__descriptor },
+  { "ImportList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
+  { "ListFindings", &sfmedir__v1__empty__descriptor, &sfmedir__v1__findings_reply__descriptor },
+  { "ChangeFinding", &sfmedir__v1__findings_request__descriptor, &sfmedir__v1__findings_reply__descriptor },
+  { "ListDatasets", &sfmedir__v1__dataset_listing__descriptor, &sfmedir__v1__datasets_reply__descriptor },
+  { "ReadDataset", &sfmedir__v1__dataset_reading__descriptor, &sfmedir__v1__datasets_reply__descriptor },
+  { "FreezeDataset", &sfmedir__v1__freeze_dataset_request__descriptor, &sfmedir__v1__datasets_reply__descriptor },
+  { "DeleteDataset", &sfmedir__v1__delete_dataset_request__descriptor, &sfmedir__v1__datasets_reply__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetFile", &sfmedir__v1__get_file_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
   { "GetHeaders", &sfmedir__v1__get_headers_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
   { "GetPixels", &sfmedir__v1__get_pixels_request__descriptor, &sfmedir__v1__pixels_header__descriptor },
   { "ListSeries", &sfmedir__v1__list_series_request__descriptor, &sfmedir__v1__list_series_reply__descriptor },
+  { "ListPriors", &sfmedir__v1__list_priors_request__descriptor, &sfmedir__v1__list_series_reply__descriptor },
+  { "ReviewQuality", &sfmedir__v1__quality_request__descriptor, &sfmedir__v1__list_series_reply__descriptor },
   { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
   { "SiteHealth", &sfmedir__v1__empty__descriptor, &sfmedir__v1__site_health_reply__descriptor },
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
+  9,        /* ChangeFinding */
   5,        /* ChangeList */
-  14,        /* CompleteID */
-  7,        /* Datasets */
-  6,        /* Findings */
-  10,        /* GetFile */
+  22,        /* CompleteID */
+  13,        /* DeleteDataset */
+  6,        /* ExportLists */
+  12,        /* FreezeDataset */
+  16,        /* GetFile */
   3,        /* GetFrame */
   0,        /* GetGrowth */
-  11,        /* GetHeaders */
+  17,        /* GetHeaders */
   4,        /* GetLists */
-  12,        /* GetPixels */
+  18,        /* GetPixels */
+  7,        /* ImportList */
   2,        /* KeepQuery */
-  13,        /* ListSeries */
-  9,        /* QueryImages */
-  8,        /* Similar */
-  15,        /* SiteHealth */
+  10,        /* ListDatasets */
+  8,        /* ListFindings */
+  20,        /* ListPriors */
+  19,        /* ListSeries */
+  15,        /* QueryImages */
+  11,        /* ReadDataset */
+  21,        /* ReviewQuality */
+  14,        /* Similar */
+  23,        /* SiteHealth */
   1,        /* SyncSettings */
-  16         /* UserStatus */
+  24         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -5170,7 +5106,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  17,
+  25,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };

@@ -67,6 +67,12 @@ void   sfmedir__v1__review_change__init
   static const Sfmedir__V1__ReviewChange init_value = SFMEDIR__V1__REVIEW_CHANGE__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__review_limit__init
+                     (Sfmedir__V1__ReviewLimit         *message)
+{
+  static const Sfmedir__V1__ReviewLimit init_value = SFMEDIR__V1__REVIEW_LIMIT__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__review_request__init
                      (Sfmedir__V1__ReviewRequest         *message)
 {
@@ -1154,54 +1160,56 @@ const ProtobufCMessageDescriptor sfmedir__v1__review_change__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__review_change__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__review_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__review_limit__field_descriptors[1] =
 {
   {
-    "overview",
+    "limit",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
-    offsetof(Sfmedir__V1__ReviewRequest, question_case),
-    offsetof(Sfmedir__V1__ReviewRequest, overview),
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReviewLimit, limit),
     NULL,
     NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "pictures",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ReviewRequest, question_case),
-    offsetof(Sfmedir__V1__ReviewRequest, pictures),
-    &sfmedir__v1__review_selection__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "history",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    offsetof(Sfmedir__V1__ReviewRequest, question_case),
-    offsetof(Sfmedir__V1__ReviewRequest, history),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
+};
+static const unsigned sfmedir__v1__review_limit__field_indices_by_name[] = {
+  0,   /* field[0] = limit */
+};
+static const ProtobufCIntRange sfmedir__v1__review_limit__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__review_limit__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReviewLimit",
+  "ReviewLimit",
+  "Sfmedir__V1__ReviewLimit",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReviewLimit),
+  1,
+  sfmedir__v1__review_limit__field_descriptors,
+  sfmedir__v1__review_limit__field_indices_by_name,
+  1,  sfmedir__v1__review_limit__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__review_limit__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__review_request__field_descriptors[2] =
+{
   {
     "change",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ReviewRequest, question_case),
+    0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__ReviewRequest, change),
     &sfmedir__v1__review_change__descriptor,
     NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -1218,16 +1226,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__review_request__field_descrip
   },
 };
 static const unsigned sfmedir__v1__review_request__field_indices_by_name[] = {
-  3,   /* field[3] = change */
-  4,   /* field[4] = command */
-  2,   /* field[2] = history */
-  0,   /* field[0] = overview */
-  1,   /* field[1] = pictures */
+  0,   /* field[0] = change */
+  1,   /* field[1] = command */
 };
 static const ProtobufCIntRange sfmedir__v1__review_request__number_ranges[1 + 1] =
 {
-  { 1, 0 },
-  { 0, 5 }
+  { 4, 0 },
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__review_request__descriptor =
 {
@@ -1237,7 +1242,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__review_request__descriptor =
   "Sfmedir__V1__ReviewRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReviewRequest),
-  5,
+  2,
   sfmedir__v1__review_request__field_descriptors,
   sfmedir__v1__review_request__field_indices_by_name,
   1,  sfmedir__v1__review_request__number_ranges,

@@ -55,7 +55,7 @@ void   sfmedir__v1__go_away__init
   static const Sfmedir__V1__GoAway init_value = SFMEDIR__V1__GO_AWAY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__hello__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__hello__field_descriptors[7] =
 {
   {
     "protocol_version",
@@ -129,6 +129,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__hello__field_descriptors[6] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "site_version",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Hello, site_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__hello__field_indices_by_name[] = {
   3,   /* field[3] = connection_window_bytes */
@@ -136,12 +148,13 @@ static const unsigned sfmedir__v1__hello__field_indices_by_name[] = {
   4,   /* field[4] = maximum_streams */
   0,   /* field[0] = protocol_version */
   5,   /* field[5] = shares_memory */
+  6,   /* field[6] = site_version */
   2,   /* field[2] = stream_window_bytes */
 };
 static const ProtobufCIntRange sfmedir__v1__hello__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__hello__descriptor =
 {
@@ -151,7 +164,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__hello__descriptor =
   "Sfmedir__V1__Hello",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Hello),
-  6,
+  7,
   sfmedir__v1__hello__field_descriptors,
   sfmedir__v1__hello__field_indices_by_name,
   1,  sfmedir__v1__hello__number_ranges,

@@ -103,13 +103,10 @@ package struct Condition: Sendable {
   }
 
   private mutating func addAttributes(of filter: SeriesFilter) throws(RPCError) {
-    let ofFields = Attribute.all.filter { $0.field != nil }.map {
-      AttributeCondition(name: $0.name, values: filter[$0])
-    }
-    for condition in ofFields + filter.attributes where !condition.values.isEmpty {
+    for condition in filter.attributes where !condition.values.isEmpty {
       guard let attribute = Attribute(named: condition.name) else {
         if condition.admitsUncompared { continue }
-        throw SeriesFilter.unknown(condition.name)
+        throw RPCError(.unanswerableFilter, "there is no filter '\(condition.name.prefix(64))'")
       }
       var group = condition.values.map {
         Facet(attribute, key: attribute.matching.key(ofTyped: $0))

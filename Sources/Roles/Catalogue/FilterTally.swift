@@ -33,17 +33,19 @@ struct FilterTally {
   ]
 
   /// Returns the values of a series as two encoded filters, after the length of the first. The
-  /// second has the attributes without a field, whose many values would multiply the combinations
+  /// second has the attributes of free text, whose many values would multiply the combinations
   /// that a count must decode.
   static func values(of central: FileEntry, isOwn: Bool, labels: [Label]) -> [UInt8] {
     let short = labels.filter { !omittedKeys.contains($0.key) && $0.value.utf8.count <= 64 }
     var values = SeriesFilter(
       sites: [central.site], labels: short.prefix(16).map { Label(key: $0.key, value: $0.value) })
+    var texts = SeriesFilter()
     for attribute in Attribute.all {
       let stated = attribute.values(of: central, isOwn: isOwn) ?? []
-      values[attribute] = stated.map(attribute.matching.normalForm)
+      let forms = stated.map(attribute.matching.normalForm)
+      if attribute.isFreeText { texts[attribute] = forms } else { values[attribute] = forms }
     }
-    let second = SeriesFilter(attributes: exchange(&values.attributes, with: [])).encoded()
+    let second = texts.encoded()
     let first = values.encoded()
     var bytes: [UInt8] = []
     bytes.append(bigEndian: UInt32(first.count))

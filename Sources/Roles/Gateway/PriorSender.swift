@@ -120,11 +120,11 @@ final class PriorSender: Sendable {
     var filter = SeriesFilter(sites: [site.person.site])
     filter.since = day
     filter.until = day
-    var request = ListSeriesRequest(filter: filter, limit: 1, withPriors: true)
+    var request = ListSeriesRequest(filter: filter, limit: 1)
     let known: Set<[UInt8]> = state.withLock { $0.listed[day] ?? [] }
     var found: [SeriesEntry] = []
     while found.count < Int(Self.maximumSeries) {
-      let reply = try await site.list(request)
+      let reply = try await site.list(request, with: .priors)
       let fresh = reply.series.filter { !known.contains(CaseSummary($0).id) }
       found += fresh
       if reply.nextCursor.isEmpty || fresh.count < reply.series.count { break }
@@ -171,8 +171,8 @@ final class PriorSender: Sendable {
   private func arrived(_ filter: SeriesFilter, in library: Library) async throws -> [SeriesEntry] {
     var own = filter
     own.sites = [library.site.person.site]
-    let request = ListSeriesRequest(filter: own, limit: Self.maximumSeries, withPriors: true)
-    let listed = try await library.site.list(request).series
+    let request = ListSeriesRequest(filter: own, limit: Self.maximumSeries)
+    let listed = try await library.site.list(request, with: .priors).series
     let settled = state.withLock { $0.settled }
     return listed.filter {
       let file = CaseSummary($0).file

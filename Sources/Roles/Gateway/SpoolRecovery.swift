@@ -57,8 +57,7 @@ final class SpoolRecovery: Sendable {
     if !waiting.isEmpty {
       status.problems.append("\(waiting.count) files wait for their key: \(problem)")
     }
-    // With an older owner, `sfmedir status` shows the unfinished upgrade.
-    if spool.keys.hasBareKey, problem.code != .unimplemented {
+    if spool.keys.hasBareKey {
       status.problems.append("the spool's key is on its disk until an owner answers: \(problem)")
     }
   }

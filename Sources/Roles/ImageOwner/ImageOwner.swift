@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Enrollment
 import ImagePipeline
 import Keys
@@ -160,20 +161,15 @@ public final class ImageOwner: Sendable {
       try await link.require($0.context)
       try await StoreStream.answer($0, at: self)
     }
-    router.unary(ImageOwnerMethods.checkFiles) { [self] request, context in
-      try await admitted(context) { try await StoredCheck(at: self, context).files(request) }
-    }
-    router.unary(ImageOwnerMethods.checkInstances) { [self] request, context in
-      try await admitted(context) { try await StoredCheck(at: self, context).instances(request) }
-    }
+    StoredCheck.register(on: &router, at: self)
+    router.unary(ImageOwnerMethods.getPixelStatus) { [self] _, _ in pixelStatus }
     router.unary(ImageOwnerMethods.checkPixels) { [self] request, context in
-      if request.targets.isEmpty { return await awaitChecks(of: [], request) }
       let series = try await admitted(context) { try await requestChecks(request, context) }
       return await awaitChecks(of: series, request)
     }
     registerChanges(on: &router)
-    router.streaming(ImageOwnerMethods.supportTraining) { [self] in try await supportTraining($0) }
-    router.unary(ImageOwnerMethods.listEntries) { [self] in try await listEntries($0, $1) }
+    registerTraining(on: &router)
+    registerListings(on: &router)
     router.unary(ImageOwnerMethods.completeID) { [self] in try await listing.complete($0, $1) }
     router.unary(ImageOwnerMethods.ownerStatus) { [self] _, context in
       var reply = await status.reply(context, link: link)
@@ -193,10 +189,19 @@ public final class ImageOwner: Sendable {
 
   private func registerChanges(on router: inout Router) {
     router.unary(ImageOwnerMethods.setLabels) { [self] request, context in
-      try await admitted(context) { try await LabelCall.answer(request, at: self, context) }
+      try await admitted(context) { try await LabelCall.answer(request, isPreview: false, at: self, context) }
+    }
+    router.unary(ImageOwnerMethods.previewLabels) { [self] request, context in
+      try await admitted(context) { try await LabelCall.answer(request, isPreview: true, at: self, context) }
     }
     router.unary(ImageOwnerMethods.remove) { [self] request, context in
-      try await admitted(context) { try await Removal.answer(request, at: self, context) }
+      try await admitted(context) { try await Removal.answer(request, restores: false, at: self, context) }
+    }
+    router.unary(ImageOwnerMethods.restore) { [self] request, context in
+      try await admitted(context) { try await Removal.answer(request, restores: true, at: self, context) }
+    }
+    router.unary(ImageOwnerMethods.importKeptOut) { [self] request, context in
+      try await admitted(context) { try await KeptOutTransfer(owner: self, context: context).store(request.parts, as: CommandID(request.command)) }
     }
     router.unary(ImageOwnerMethods.move) { [self] request, context in
       try await admitted(context) { try await Sharing.answer(request, at: self, context) }
@@ -214,63 +219,47 @@ public final class ImageOwner: Sendable {
     router.streaming(ImageOwnerMethods.getPatients) { [self] call in
       try await admitted(call.context) { try await PatientReports.answer(call, at: self) }
     }
-    router.unary(ImageOwnerMethods.changePatients) { [self] request, context in
-      try await admitted(context) { try await PatientActs.answer(request, at: self, context) }
+    for act in PatientAct.allCases {
+      router.unary(act.method) { [self] request, context in
+        try await admitted(context) { try await PatientActs.answer(act, request, at: self, context) }
+      }
     }
-    router.streaming(ImageOwnerMethods.review) { [self] call in
-      try await admitted(call.context) { try await ReviewCall.answer(call, at: self) }
-    }
-    router.streaming(ImageOwnerMethods.retention) { [self] call in
-      try await admitted(call.context) { try await RetentionCall.answer(call, at: self) }
-    }
+    ReviewCall.register(on: &router, at: self)
+    RetentionCall.register(on: &router, at: self)
     router.streaming(ImageOwnerMethods.history) { [self] call in
       try await admitted(call.context) { try await HistoryReport.answer(call, at: self) }
     }
-    router.streaming(ImageOwnerMethods.undo) { [self] call in
-      try await admitted(call.context) { try await UndoPlan.answer(call, at: self) }
-    }
+    UndoPlan.register(on: &router, at: self)
   }
 
   /// Runs a call that works on many rows, within the limit for such calls and outside the event
   /// loops, which it would delay.
-  private func admitted<Value: Sendable>(
+  func admitted<Value: Sendable>(
     _ context: CallContext, _ body: @Sendable () async throws -> Value
   ) async throws -> Value {
     try await link.require(context)
     return try await changes.run(for: context.caller) { try await computeStream(body) }
   }
 
+  private func registerListings(on router: inout Router) {
+    router.unary(ImageOwnerMethods.listEntries) { [self] in try await listEntries($0, $1) }
+    router.unary(ImageOwnerMethods.readReport) { [self] request, context in
+      ReportText(text: try await text(ofReport: request, context))
+    }
+    router.unary(ImageOwnerMethods.listWaitingReports) { [self] request, context in
+      try await admitted(context) { try await WaitingReports.list(after: request.after, at: self, context) }
+    }
+    router.unary(ImageOwnerMethods.exportKeptOut) { [self] request, context in
+      try await admitted(context) { try await KeptOutTransfer(owner: self, context: context).page(after: request.after) }
+    }
+    router.unary(ImageOwnerMethods.findErasureSubjects) { [self] request, context in
+      try await admitted(context) { try await ErasedPatients(draft: Draft(at: self, context)).subjects(of: request) }
+    }
+  }
+
   private func listEntries(_ request: ListEntriesRequest, _ context: CallContext) async throws
     -> ListEntriesReply
   {
-    if context.caller?.roles.contains(.uploader) == false {
-      // An officer must not learn files, or the ids that belong to a name.
-      guard request.onlySubjects, case .id(let id) = request.target?.name,
-        request.target == SubjectTarget(name: .id(id)), Subject(id) != nil
-      else { throw RPCError(.permissionDenied, "this needs the role uploader") }
-    }
-    if request.onlySubjects {
-      return try await admitted(context) {
-        let draft = try Draft(at: self, context)
-        let ids = try await TargetResolver(draft).erasedIDs(of: request.target ?? SubjectTarget())
-        return ListEntriesReply(
-          subjectIDs: ids,
-          erasedPatients: try await ErasedPatients(draft: draft).describe(ids, of: request.target))
-      }
-    }
-    if request.keptOut {
-      return try await admitted(context) {
-        try await KeptOutTransfer(at: self, context).page(after: request.after)
-      }
-    }
-    if request.waiting {
-      return try await admitted(context) {
-        try await WaitingReports.list(after: request.after, at: self, context)
-      }
-    }
-    if let label = request.longReport {
-      return ListEntriesReply(reportText: try await text(ofReport: label, context))
-    }
     if request.target != nil { try await link.require(context) }
     var names: [[UInt8]] = []
     if let target = request.target {

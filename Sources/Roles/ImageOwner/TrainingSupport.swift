@@ -8,18 +8,21 @@ import SiteMessages
 
 /// Answers the site's participant, which trains but has no keys (docs/design/federation.md).
 extension ImageOwner {
-  typealias TrainingCall = ServerCall<TrainingQuestion, TrainingAnswer>
+  typealias TrainingCall = ServerCall<HeadQuestion, TrainingAnswer>
 
-  func supportTraining(_ call: TrainingCall) async throws {
-    switch try await call.receiveMessage().subject {
-    case nil: try await call.send(TrainingAnswer(isUploading: !uploads.isQuiet(for: .seconds(10))))
-    case .exclusions(let question): try await call.send(exclusions(question, call.context))
-    case .head(let question): try await answer(question, call)
-    case .record(let record):
-      call.context.audit(detail: "a record for the campaign \(record.campaign.prefix(63))")
-      try await TrainingLedger(owner: self, context: call.context)
+  func registerTraining(on router: inout Router) {
+    router.unary(ImageOwnerMethods.checkUploads) { [self] _, _ in
+      TrainingAnswer(isUploading: !uploads.isQuiet(for: .seconds(10)))
+    }
+    router.unary(ImageOwnerMethods.checkExclusions) { [self] in try await exclusions($0, $1) }
+    router.unary(ImageOwnerMethods.recordTraining) { [self] record, context in
+      context.audit(detail: "a record for the campaign \(record.campaign.prefix(63))")
+      try await TrainingLedger(owner: self, context: context)
         .record(record, names: record.pictures.map(names))
-      try await call.send(TrainingAnswer())
+      return TrainingAnswer()
+    }
+    router.streaming(ImageOwnerMethods.contributeToHead) { [self] in
+      try await answer($0.receiveMessage(), $0)
     }
   }
 

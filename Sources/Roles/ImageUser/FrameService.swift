@@ -25,7 +25,6 @@ struct FrameService {
         .invalidArgument, "the side must be \(Self.sides.lowerBound) to \(Self.sides.upperBound)")
     }
     let frame: Frame
-    var isForResearch = false
     switch request.picture {
     case .queryID(let id):
       frame = try await user.withKeptQuery(id, context) { file in
@@ -41,13 +40,10 @@ struct FrameService {
         throw RPCError(.invalidArgument, "a frame for research needs the id of a file")
       }
       frame = try await stored(id, request, access)
-      isForResearch = access.purpose == .research
     case nil: throw RPCError(.invalidArgument, "name an id or a kept query")
     }
     defer { frame.memory?.leave() }
-    var header = frame.header
-    header.isForResearch = isForResearch
-    try await call.send(header)
+    try await call.send(frame.header)
     try await call.send(bulk: frame.bytes)
   }
 

@@ -43,8 +43,10 @@ struct ResearchGaps {
   func filesOfAbsentSeries(_ request: ListSeriesRequest) async throws -> UInt64 {
     let asked = request.ids.isEmpty ? request.filter ?? SeriesFilter() : SeriesFilter()
     var filter = SeriesFilter(
-      modalities: asked.modalities, planes: asked.planes, sexes: asked.sexes, sites: asked.sites,
+      sites: asked.sites,
       collections: asked.collections, consented: asked.consented, ids: asked.ids)
+    let stated = [Attribute.modality, .plane, .sex].map(\.name)
+    filter.attributes = asked.attributes.filter { stated.contains($0.name) }
     guard filter == asked else { return 0 }
     let ids = request.ids + exchange(&filter.ids, with: [])
     filter.consented = true

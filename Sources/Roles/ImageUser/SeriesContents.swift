@@ -15,7 +15,7 @@ struct SeriesContents: Sendable {
   var leaving: [[UInt8]: Permit]?
 
   struct Reader: Sendable {
-    let request: ListSeriesRequest
+    let request: ListingQuestion
     let view: CatalogueView
 
     /// The number of series that are worth reading at once.
@@ -72,5 +72,5 @@ struct SeriesContents: Sendable {
 
 extension ListSeriesRequest {
   /// Whether the gate is asked about each file of the listed series.
-  var isAboutFiles: Bool { pseudonymised || purpose == .research }
+  var isAboutFiles: Bool { purpose == .research }
 }

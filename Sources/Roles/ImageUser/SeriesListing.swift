@@ -9,11 +9,11 @@ import SiteMessages
 import SiteRules
 
 /// Answers `ListSeries` from the catalogue.
-struct SeriesListing {
+struct SeriesListing<Request: WireMessage> {
   private typealias Row = (entry: SeriesEntry, number: UInt32)
 
-  private let call: ServerCall<ListSeriesRequest, ListSeriesReply>
-  private let request: ListSeriesRequest
+  private let call: ServerCall<Request, ListSeriesReply>
+  private let request: ListingQuestion
   private let view: CatalogueView
   private var index: CatalogueIndex { view.index }
   private let priors: PriorFinder
@@ -30,12 +30,12 @@ struct SeriesListing {
   private var quality: QualityReview?
 
   /// The size of a message with several items. A series with long reports gets one of its own.
-  private static let maximumReplyBytes = 256 << 10
-  private static let maximumFeatures = 256
-  private static let maximumStudies = 32
+  private static var maximumReplyBytes: Int { 256 << 10 }
+  private static var maximumFeatures: Int { 256 }
+  private static var maximumStudies: Int { 32 }
 
   private init(
-    call: ServerCall<ListSeriesRequest, ListSeriesReply>, request: ListSeriesRequest,
+    call: ServerCall<Request, ListSeriesReply>, request: ListingQuestion,
     view: CatalogueView
   ) {
     self.call = call
@@ -45,10 +45,9 @@ struct SeriesListing {
     quality = request.quality.map { QualityReview(key: $0.key) }
   }
 
-  static func run(_ call: ServerCall<ListSeriesRequest, ListSeriesReply>, at user: ImageUser)
+  static func run(_ request: ListingQuestion, _ call: ServerCall<Request, ListSeriesReply>, at user: ImageUser)
     async throws
   {
-    let request = try await call.receiveMessage()
     let site = call.context.identity.opensFiles ? nil : user.site
     guard !request.withOmissions || !request.withCounts else {
       throw RPCError(.invalidArgument, "a listing has either counts or omissions")
@@ -93,7 +92,7 @@ struct SeriesListing {
     if request.withStudies { try await listing.addStudies { try condition(own, of: $0) } }
     if request.withOmissions, listing.reply.nextCursor.isEmpty {
       try await listing.omitWithoutForm(
-        ResearchGaps(for: own)?.filesOfAbsentSeries(request) ?? 0)
+        ResearchGaps(for: own)?.filesOfAbsentSeries(request.listing) ?? 0)
     }
     listing.reply.listed = SubjectCounts(
       patients: UInt64(listing.patients.count), studies: UInt64(listing.studies.count),

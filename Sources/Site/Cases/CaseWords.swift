@@ -22,7 +22,7 @@ extension DicomAttributes {
 
 extension SeriesFilter {
   /// The filter's planes and modalities in words, such as "axial CT". Empty if it names none.
-  public var kind: String {
+  package var kind: String {
     [planes, modalities].map { $0.filter { !$0.isEmpty }.joined(separator: " or ") }
       .filter { !$0.isEmpty }.joined(separator: " ")
   }

@@ -106,14 +106,4 @@ extension CaseList {
     let before = entries
     for (place, former) in zip(moved.sorted(), moved) { entries[place] = before[former] }
   }
-
-  /// Whether this changed list has the views and the order of the change. An older daemon ignores
-  /// both.
-  package func shows(viewsAndOrderOf change: ChangeListRequest) -> Bool {
-    let wanted = Dictionary(change.put.map { ($0.fileID, $0.view ?? KeptView()) }) { $1 }
-    let named = Set(change.order)
-    let shown = entries.map(\.fileID).filter(named.contains)
-    return shown == change.order.filter(Set(shown).contains)
-      && entries.allSatisfy { $0.view != nil || wanted[$0.fileID] ?? KeptView() == KeptView() }
-  }
 }

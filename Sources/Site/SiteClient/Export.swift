@@ -294,7 +294,6 @@ package struct Export: Sendable {
       result.files += UInt64(found.count)
       let known = UInt64(found.count) + omitted.files
       if known < part.files {
-        // A daemon that knows no purposes gives no reasons.
         result.omitted.append(
           Omission(
             cause: "the user's daemon gives no reason; the files may have been removed just now",

@@ -27,7 +27,7 @@ extension Site {
       var changedAt = Instant.now
       while true {
         let request = CheckPixelsRequest(targets: part, waitMilliseconds: 2000)
-        // An owner of an older version lacks the method, and a reader may know no owner.
+        // A reader may know no owner.
         guard let reply = try? await call(ImageOwnerMethods.checkPixels, request, seconds: 120)
         else {
           try Task.checkCancellation()
@@ -46,6 +46,6 @@ extension Site {
 
   /// Returns how far an owner has come with the check of pixels, or nil if none answers.
   package func pixelStatus() async -> PixelStatus? {
-    try? await call(ImageOwnerMethods.checkPixels, CheckPixelsRequest(), seconds: 2).status
+    try? await call(ImageOwnerMethods.getPixelStatus, Empty(), seconds: 2)
   }
 }

@@ -13,7 +13,7 @@ package struct Review: Sendable {
 
   /// Returns the groups of pictures, each with at most so many samples, and the diagnoses.
   package func overview(samples: UInt32 = 0) async throws -> ReviewReply {
-    try await ask(.overview(samples))
+    try await ask(ImageOwnerMethods.listReviewGroups, ReviewLimit(limit: samples))
   }
 
   /// Returns one page of the pictures of a device, a series or a file.
@@ -22,17 +22,17 @@ package struct Review: Sendable {
   ) async throws -> ReviewReply {
     var selection = ReviewSelection(reason: reason, after: after, limit: limit)
     if ReviewScope(of: id) == .device { selection.deviceID = id } else { selection.id = id }
-    return try await ask(.pictures(selection))
+    return try await ask(ImageOwnerMethods.listReviewPictures, selection)
   }
 
   /// Returns the latest decisions, the latest first.
   package func history(limit: UInt32) async throws -> [ReviewEvent] {
-    try await ask(.history(limit)).events
+    try await ask(ImageOwnerMethods.listReviewEvents, ReviewLimit(limit: limit)).events
   }
 
   /// Makes a change as the site's command. It returns when the change is in force.
   package func decide(_ change: ReviewChange) async throws -> ReviewReply {
-    try await ask(.change(change))
+    try await ask(ImageOwnerMethods.decideReview, ReviewRequest(change: change, command: site.command.bytes))
   }
 
   /// Returns the id of the device, series or file that begins with these digits.
@@ -49,9 +49,8 @@ package struct Review: Sendable {
     return id
   }
 
-  private func ask(_ question: ReviewRequest.Question) async throws -> ReviewReply {
-    let request = ReviewRequest(question: question, command: site.command.bytes)
-    let parts = try await site.replies(to: ImageOwnerMethods.review, request, seconds: Self.seconds)
+  private func ask<Request>(_ method: Method<Request, ReviewReply>, _ request: Request) async throws -> ReviewReply {
+    let parts = try await site.replies(to: method, request, seconds: Self.seconds)
     guard var whole = parts.last else { throw RPCError(.internalError, "the answer is missing") }
     whole.groups = parts.flatMap(\.groups)
     whole.diagnoses = parts.flatMap(\.diagnoses)

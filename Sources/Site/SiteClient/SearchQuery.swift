@@ -105,7 +105,7 @@ extension MatchingKey {
 
   /// The condition by which the catalogue selects the series that can match.
   fileprivate var condition: AttributeCondition? {
-    guard let attribute, attribute.field == nil,
+    guard let attribute, attribute.isFreeText,
       values.allSatisfy({ !attribute.matching.key(ofTyped: $0).isEmpty })
     else { return nil }
     return AttributeCondition(name: attribute.name, values: values, admitsUncompared: true)

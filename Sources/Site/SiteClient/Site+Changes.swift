@@ -14,23 +14,15 @@ extension Site {
   package func label(_ changes: [LabelChange], verbatim: Bool = false, preview: Bool = false)
     async throws -> [TargetOutcome]
   {
-    try await change(ImageOwnerMethods.setLabels, changes) {
-      LabelRequest(
-        command: command.bytes, changes: preview ? [] : $0, verbatim: verbatim,
-        previewed: preview ? $0 : [])
+    let method = preview ? ImageOwnerMethods.previewLabels : ImageOwnerMethods.setLabels
+    return try await change(method, changes) {
+      LabelRequest(command: command.bytes, changes: $0, verbatim: verbatim)
     }
   }
 
   /// Returns the reports that wait for their studies, the earliest first.
   package func waitingReports() async throws -> [WaitingReport] {
-    var reports: [WaitingReport] = []
-    var request = ListEntriesRequest(limit: 1, waiting: true)
-    repeat {
-      let reply = try await call(ImageOwnerMethods.listEntries, request)
-      reports += reply.waiting
-      request.after =
-        request.after.lexicographicallyPrecedes(reply.waitingAfter) ? reply.waitingAfter : []
-    } while !request.after.isEmpty
+    let reports = try await pages(of: ImageOwnerMethods.listWaitingReports, next: \.next).flatMap(\.reports)
     return reports.sorted { $0.receivedAtMilliseconds < $1.receivedAtMilliseconds }
   }
 
@@ -38,8 +30,8 @@ extension Site {
   package func remove(_ targets: [SubjectTarget], restoring: Bool = false) async throws
     -> [TargetOutcome]
   {
-    try await change(ImageOwnerMethods.remove, targets) {
-      RemoveRequest(command: command.bytes, targets: $0, restores: restoring)
+    try await change(restoring ? ImageOwnerMethods.restore : ImageOwnerMethods.remove, targets) {
+      RemoveRequest(command: command.bytes, targets: $0)
     }
   }
 
@@ -85,10 +77,9 @@ extension Site {
 
   /// Returns the ids that an erasure of the target must name, and what its patients stand for.
   /// Throws `SeveralPatients` if they may cover several people.
-  package func subjectsToErase(for target: SubjectTarget) async throws -> ListEntriesReply {
-    let request = ListEntriesRequest(target: target, onlySubjects: true)
+  package func subjectsToErase(for target: SubjectTarget) async throws -> ErasureSubjects {
     do {
-      return try await call(ImageOwnerMethods.listEntries, request, seconds: 600)
+      return try await call(ImageOwnerMethods.findErasureSubjects, target, seconds: 600)
     } catch let error as RPCError { throw await patients.explained(error, of: target) }
   }
 
@@ -112,7 +103,8 @@ extension Site {
   package func undo(_ selection: ChangeSelection, plan: [UInt8] = [], keeping latest: Int = .max)
     async throws -> PastChanges
   {
-    try await changes(ImageOwnerMethods.undo, UndoRequest(selection: selection, plan: plan), latest)
+    if plan.isEmpty { return try await changes(ImageOwnerMethods.planUndo, selection, latest) }
+    return try await changes(ImageOwnerMethods.undo, UndoRequest(selection: selection, plan: plan), latest)
   }
 
   private func changes<Request>(

@@ -14,8 +14,7 @@ extension Site {
 
   /// Returns all sets, also deleted ones, or only those with cases of these subjects.
   package func datasets(of subjects: [[UInt8]] = []) async throws -> DatasetsReply {
-    let request = DatasetsRequest(action: .list(DatasetListing(subjects: subjects)))
-    let parts = try await replies(to: ImageUserMethods.datasets, request)
+    let parts = try await replies(to: ImageUserMethods.listDatasets, DatasetListing(subjects: subjects))
     return DatasetsReply(sets: parts.flatMap(\.sets), subjectCases: parts.flatMap(\.subjectCases))
   }
 
@@ -27,7 +26,7 @@ extension Site {
   ) async throws -> (set: Dataset, card: DatasetCard?) {
     var taken: Set<UInt32> = []
     return try await stream(
-      ImageUserMethods.datasets, DatasetsRequest(action: .read(reading)),
+      ImageUserMethods.readDataset, reading,
       seconds: CallTimeouts.longestSeconds
     ) { call in
       var last = DatasetsReply()
@@ -51,11 +50,11 @@ extension Site {
     var plan = plan
     if plan.request.isEmpty { plan.request = Runtime.entropy.bytes(16) }
     plan.ids = UInt32(clamping: ids.count)
-    let request = DatasetsRequest(action: .freeze(plan), filter: filter)
+    let request = FreezeDatasetRequest(plan: plan, filter: filter)
     var waited: [[UInt8]] = []
     while true {
       let reply = try await stream(
-        ImageUserMethods.datasets, request,
+        ImageUserMethods.freezeDataset, request,
         bulk: ids.isEmpty ? nil : Bulk(bytes: ids.flatMap { $0 }),
         seconds: CallTimeouts.longestSeconds
       ) { try await $0.receiveOnly() }
@@ -75,7 +74,7 @@ extension Site {
   /// Deletes one version of a set.
   package func deleteDataset(_ reference: String) async throws -> Dataset {
     try await stream(
-      ImageUserMethods.datasets, DatasetsRequest(action: .discard(reference)),
+      ImageUserMethods.deleteDataset, DeleteDatasetRequest(reference: reference),
       seconds: CallTimeouts.longestSeconds
     ) { try await $0.receiveOnly().onlySet }
   }

@@ -1,32 +1,19 @@
 import Base
 import Messages
-import RPC
 import SiteMessages
 
 /// Moving what a site keeps out to another cluster (docs/design/archive.md#another-cluster).
 extension Site {
-  /// Returns the site's erasures and tombstones, or nil if the owner or the leader is of version
-  /// 1.0.0-rc.1, which cannot list them.
-  package func keptOut() async throws -> [KeptOut]? {
-    var request = ListEntriesRequest(limit: 1, keptOut: true)
-    var parts: [KeptOut] = []
-    while true {
-      let reply: ListEntriesReply
-      do {
-        reply = try await call(ImageOwnerMethods.listEntries, request, seconds: 600)
-      } catch let error as RPCError where error.code == .invalidArgument { return nil }
-      guard request.after.lexicographicallyPrecedes(reply.keptOutAfter) else { return nil }
-      parts += reply.keptOut
-      guard reply.more else { return parts }
-      request.after = reply.keptOutAfter
-    }
+  /// Returns the site's erasures and tombstones.
+  package func keptOut() async throws -> [KeptOut] {
+    try await pages(of: ImageOwnerMethods.exportKeptOut, next: \.next).flatMap(\.parts)
   }
 
   /// Lets the site keep out what another cluster does.
   package func keepOut(_ parts: [KeptOut]) async throws {
     for some in parts.calls(sizeBytes: { $0.encodedByteCount }) {
-      let request = RemoveRequest(command: command.bytes, imported: some)
-      _ = try await change(ImageOwnerMethods.remove, request, count: some.count)
+      let request = KeptOutImport(command: command.bytes, parts: some)
+      _ = try await change(ImageOwnerMethods.importKeptOut, request, count: some.count)
     }
   }
 }

@@ -8,20 +8,46 @@ import SiteMessages
 extension Site {
   private static let maximumItems = 50_000
 
-  /// Returns the filter with which a daemon that knows no purposes admits no more than the purpose.
-  func narrowed(_ filter: SeriesFilter?) -> SeriesFilter? {
-    guard purpose != .care else { return filter }
-    var filter = filter ?? SeriesFilter()
-    filter.consented = true
-    return filter
+  /// What a listing says about each series besides its own facts.
+  package enum Comparing: Sendable {
+    case priors
+    /// The level that it shares with the series of this id.
+    case levels(against: [UInt8])
   }
 
-  private func stated(_ request: ListSeriesRequest) -> ListSeriesRequest {
-    var request = request
+  /// A function that returns the next reply of a listing, or nil at its end.
+  private typealias Replies = () async throws -> ListSeriesReply?
+
+  private func listing(
+    _ request: ListSeriesRequest, _ comparing: Comparing?, seconds: Int,
+    _ receive: (Replies) async throws -> ListSeriesReply
+  ) async throws -> ListSeriesReply {
+    var listing = request
+    listing.purpose = purpose
+    guard let comparing else {
+      return try await stream(ImageUserMethods.listSeries, listing, seconds: seconds) { call in
+        try await receive { try await call.receiveMessage() }
+      }
+    }
+    var request = ListPriorsRequest(listing: listing)
+    if case .levels(let id) = comparing { request.levelsAgainst = id }
+    return try await stream(ImageUserMethods.listPriors, request, seconds: seconds) { call in
+      try await receive { try await call.receiveMessage() }
+    }
+  }
+
+  /// Returns what may be wrong with some series, the likeliest first.
+  package func quality(_ question: QualityRequest) async throws -> (
+    rows: [QualityRow], summary: QualitySummary
+  ) {
+    var request = question
     request.purpose = purpose
-    request.pseudonymised = purpose == .research
-    request.filter = narrowed(request.filter)
-    return request
+    let parts = try await replies(to: ImageUserMethods.reviewQuality, request, seconds: 600)
+    for reply in parts {
+      if reply.omittedFiles > 0 { throw reply.outage }
+      try accept(reply, showsGaps: false)
+    }
+    return (parts.flatMap(\.quality), parts.last?.qualitySummary ?? QualitySummary())
   }
 
   /// Lists series or files, and returns the replies merged into one. Throws if the list lacks files
@@ -29,26 +55,24 @@ extension Site {
   ///
   /// - Parameter showsGaps: whether the caller tells its user of series that a filter by attributes
   ///   could not compare. Otherwise such an answer is refused.
-  package func list(_ request: ListSeriesRequest, showsGaps: Bool = false, seconds: Int = 120)
+  package func list(_ request: ListSeriesRequest, with comparing: Comparing? = nil, showsGaps: Bool = false, seconds: Int = 120)
     async throws -> ListSeriesReply
   {
-    try await stream(ImageUserMethods.listSeries, stated(request), seconds: seconds) { call in
+    try await listing(request, comparing, seconds: seconds) { next in
       var items: [ListedItem] = []
       var omissions: [Omission] = []
       var apart: [ApartSeries] = []
-      var quality: [QualityRow] = []
       // The last reply has what concerns the whole list.
       var last = ListSeriesReply()
-      while let reply = try await call.receiveMessage() {
+      while let reply = try await next() {
         items += reply.items
         omissions += reply.omissions
         apart += reply.apart
-        quality += reply.quality
         last = reply
         // A viewer must not take a part of a series for the whole.
         if reply.omittedFiles > 0 { throw reply.outage }
-        try accept(reply, to: request, showsGaps: showsGaps)
-        guard !isServer || items.count + omissions.count + quality.count <= Self.maximumItems else {
+        try accept(reply, showsGaps: showsGaps)
+        guard !isServer || items.count + omissions.count <= Self.maximumItems else {
           throw TooWide(
             description: "The request covers more than \(Self.maximumItems) series or files.")
         }
@@ -56,7 +80,6 @@ extension Site {
       last.items = items
       last.omissions = omissions
       last.apart = apart
-      last.quality = quality
       return last
     }
   }
@@ -66,14 +89,13 @@ extension Site {
   ///
   /// - Returns: the last reply without its items. It says whether the list is outdated or cut.
   @discardableResult package func forEach(
-    in request: ListSeriesRequest, showsGaps: Bool = false, _ handle: (ListedItem.Item) -> Void
+    in request: ListSeriesRequest, with comparing: Comparing? = nil, showsGaps: Bool = false, _ handle: (ListedItem.Item) -> Void
   ) async throws -> ListSeriesReply {
     let named = Set(request.ids)
     // A complete list of a large archive takes minutes.
     let seconds = request.limit == 0 ? CallTimeouts.longestSeconds : CallTimeouts.smallSeconds
     var handled: Set<[UInt8]> = []
-    return try await stream(ImageUserMethods.listSeries, stated(request), seconds: seconds) {
-      call in
+    return try await listing(request, comparing, seconds: seconds) { next in
       let handledBefore = handled
       var last = ListSeriesReply()
       // A daemon that takes over begins again, and the list may have changed. So a series is
@@ -86,11 +108,11 @@ extension Site {
           handle(item)
         }
       }
-      while let reply = try await call.receiveMessage() {
+      while let reply = try await next() {
         let apart = last.apart + reply.apart
         last = reply
         last.apart = apart
-        try accept(reply, to: request, showsGaps: showsGaps)
+        try accept(reply, showsGaps: showsGaps)
         for item in reply.items.compactMap(\.item) {
           // A file whose record does not open has no series, and must be reported.
           if case .file(let file) = item, !named.isEmpty, !file.seriesID.isEmpty,
@@ -109,11 +131,9 @@ extension Site {
   }
 
   /// Throws unless the daemon has applied the whole filter, and notes an outage.
-  private func accept(_ reply: ListSeriesReply, to request: ListSeriesRequest, showsGaps: Bool)
+  private func accept(_ reply: ListSeriesReply, showsGaps: Bool)
     throws
   {
-    try request.filter?.confirm(reply.coverage)
-    try request.confirmPriors(in: reply)
     if !showsGaps { try reply.coverage?.requireComplete() }
     noteOutage(asOf: Timestamp(nonzero: reply.asOfMilliseconds))
   }
@@ -189,7 +209,7 @@ extension Site {
     var files: [FileEntry] = []
     try await listFiles(ListEntriesRequest(withStoredLabels: true)) { files += $0 }
     try await files.completeReports {
-      try await call(ImageOwnerMethods.listEntries, ListEntriesRequest(longReport: $0)).reportText
+      try await call(ImageOwnerMethods.readReport, $0).text
     }
     return files
   }
@@ -222,20 +242,21 @@ extension Site {
 
   /// Returns the lists of all people of the site, with the cases of withheld patients.
   package func allLists() async throws -> [CaseList] {
-    try await replies(to: ImageUserMethods.getLists, GetListsRequest(ofSite: true))
+    try await replies(to: ImageUserMethods.exportLists, Empty())
   }
 
   /// Makes, changes or deletes a saved list, and returns it.
   @discardableResult package func changeList(_ change: ChangeListRequest) async throws -> CaseList {
     var request = change
     request.command = command.bytes
-    let list = try await call(ImageUserMethods.changeList, request, seconds: 600)
-    guard change.deleteList || list.shows(viewsAndOrderOf: change) else {
-      throw RPCError(
-        .failedPrecondition,
-        "the list is saved without its views or its order; upgrade the user's daemon")
-    }
-    return list
+    return try await call(ImageUserMethods.changeList, request, seconds: 600)
+  }
+
+  /// Makes the list of another cluster for its author.
+  package func importList(_ change: ChangeListRequest) async throws {
+    var request = change
+    request.command = command.bytes
+    _ = try await call(ImageUserMethods.importList, request, seconds: 600)
   }
 }
 

@@ -57,7 +57,7 @@ extension Site {
   package func comparison(of id: [UInt8], with chosen: [SeriesID] = []) async throws -> Comparison {
     var id = id
     if Subject(id)?.level == .patient { id = try await mainSeries(of: id).file.studyID }
-    let listed = try await list(ListSeriesRequest(ids: [id], withPriors: true)).series
+    let listed = try await list(ListSeriesRequest(ids: [id]), with: .priors).series
     func rank(_ series: SeriesEntry) -> (Int, UInt64) {
       (series.priors?.priors.isEmpty == false ? 1 : 0, series.slices)
     }
@@ -69,8 +69,7 @@ extension Site {
     // The first call has brought the catalogue up to date.
     let reply = try await list(
       ListSeriesRequest(
-        withFiles: true, ids: [own] + wanted, recent: true, levelsAgainst: wanted.isEmpty ? [] : own
-      ))
+        withFiles: true, ids: [own] + wanted, recent: true), with: wanted.isEmpty ? nil : .levels(against: own))
     var sides: [Comparison.Side] = []
     for item in reply.items.compactMap(\.item) {
       switch item {
@@ -86,18 +85,5 @@ extension Site {
       return found
     }
     return try Comparison(current: side(own), others: wanted.map(side))
-  }
-}
-
-extension ListSeriesRequest {
-  /// Throws if a daemon of the former version has ignored the request for priors or levels.
-  func confirmPriors(in reply: ListSeriesReply) throws(RPCError) {
-    guard withPriors || !levelsAgainst.isEmpty else { return }
-    let isAnswered = reply.series.allSatisfy {
-      (!withPriors || $0.priors != nil) && (levelsAgainst.isEmpty || $0.level != nil)
-    }
-    guard isAnswered else {
-      throw RPCError(.failedPrecondition, "the user's daemon knows no priors; upgrade it")
-    }
   }
 }

@@ -14,8 +14,6 @@ extension Site {
   private func stated(_ request: GetFileRequest) -> GetFileRequest {
     var request = request
     request.purpose = purpose
-    request.pseudonymised = purpose == .research
-    // A daemon that knows no purposes refuses withheld patients to a server only by this flag.
     request.recent = isServer
     request.frozen = readsFrozen
     return request
@@ -61,12 +59,7 @@ extension Site {
     var request = request
     request.purpose = purpose
     return try await stream(ImageUserMethods.getFrame, request, seconds: 600) {
-      let header = try await $0.header()
-      // A daemon that knows no purposes would send the original's pixels.
-      guard header.isForResearch || purpose != .research else {
-        throw RPCError(.unimplemented, "the user's daemon cannot check frames; upgrade it first")
-      }
-      return ($0, header)
+      ($0, try await $0.header())
     }
   }
 
@@ -94,7 +87,6 @@ extension Site {
   ) async throws -> QuerySummary {
     var request = header
     request.purpose = purpose
-    request.filter = narrowed(header.filter)
     // The sizes of the originals are not known yet: allow 16 MiB for each.
     let originals = header.withFiles || header.withPreviews ? UInt64(header.count) : 0
     let seconds = CallTimeouts.seconds(for: header.fileBytes.addingClamped(originals << 24))
@@ -106,10 +98,7 @@ extension Site {
       var repeated = handled[...]
       var summary = QuerySummary()
       while let reply = try await call.receiveMessage() {
-        if case .summary(let received) = reply.content {
-          try header.filter?.confirm(received.coverage)
-          summary = received
-        }
+        if case .summary(let received) = reply.content { summary = received }
         guard case .result(let result) = reply.content else { continue }
         guard let expected = repeated.popFirst() else {
           guard handled.count < header.count else {

@@ -19,7 +19,8 @@ extension Site {
 
   /// Commits a change of the site's findings, if there is one. Returns them with their cards.
   package func findings(after change: FindingsRequest.Change?) async throws -> FindingsReply {
-    try await call(ImageUserMethods.findings, FindingsRequest(change: change))
+    if change == nil { return try await call(ImageUserMethods.listFindings, Empty()) }
+    return try await call(ImageUserMethods.changeFinding, FindingsRequest(change: change))
   }
 
   /// Commits the changes, and returns all settings of the site.

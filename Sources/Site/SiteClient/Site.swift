@@ -153,6 +153,24 @@ package struct Site: Sendable {
     }
   }
 
+  /// Returns all pages of a list. `next` returns the position after a page, which is empty after
+  /// the last one.
+  func pages<Page>(of method: Method<PageRequest, Page>, next: (Page) -> [UInt8]) async throws
+    -> [Page]
+  {
+    var pages: [Page] = []
+    var after: [UInt8] = []
+    while true {
+      let page = try await call(method, PageRequest(after: after), seconds: 600)
+      pages.append(page)
+      if next(page).isEmpty { return pages }
+      guard after.lexicographicallyPrecedes(next(page)) else {
+        throw RPCError(.internalError, "the pages of \(method.name) do not advance")
+      }
+      after = next(page)
+    }
+  }
+
   /// Begins a call, which is never repeated.
   func open<Request, Reply>(_ method: Method<Request, Reply>, seconds: Int) async throws
     -> ClientCall<Request, Reply>

@@ -178,41 +178,33 @@ extension Site {
     return states
   }
 
-  /// Compares up to 1000 studies of a PACS with the archive (`CheckInstancesRequest.compared`).
+  /// Compares up to 1000 studies of a PACS with the archive.
   package func compare(_ studies: [ListedStudy], readsContent: Bool) async throws -> [StoredStudy] {
     if readsContent, let first = studies.first {
       // The owner waits for masters until the deadline, so a short question finds an outage first.
       _ = try await compare([ListedStudy(studyUid: first.studyUid)], readsContent: false)
     }
-    let request = CheckInstancesRequest(compared: studies, readsContent: readsContent)
+    let request = CompareStudiesRequest(studies: studies, readsContent: readsContent)
     let reply = try await call(
-      ImageOwnerMethods.checkInstances, request, seconds: readsContent ? 3000 : 60)
-    guard !reply.compared.isEmpty || studies.isEmpty else {
-      throw RPCError(.unimplemented, "the owner's daemon has an older version; upgrade it")
-    }
-    return try Self.one(for: studies, reply.compared)
+      ImageOwnerMethods.compareStudies, request, seconds: readsContent ? 3000 : 60)
+    return try Self.one(for: studies, reply.studies)
   }
 
   /// Returns the owner's answers for those of up to 1000 studies that an erasure keeps out.
   package func barred(among studies: [ListedStudy]) async throws -> [StoreReply] {
-    let request = CheckInstancesRequest(studies: studies)
-    return try await call(ImageOwnerMethods.checkInstances, request, seconds: 60).barredStudies
+    let request = CheckBarredRequest(studies: studies)
+    return try await call(ImageOwnerMethods.checkBarred, request, seconds: 60).studies
   }
 
   /// Asks the owner about a gateway's spool.
   package func ask(_ question: SpoolQuestion) async throws -> SpoolAnswer {
-    let request = CheckInstancesRequest(spool: question)
-    guard let answer = try await call(ImageOwnerMethods.checkInstances, request, seconds: 60).spool
-    else { throw RPCError(.unimplemented, "the owner's daemon has an older version; upgrade it") }
-    return answer
+    try await call(ImageOwnerMethods.checkSpool, question, seconds: 60)
   }
 
   /// Returns how far the buckets lag. All that was stored longer ago survives the loss of the
   /// server that runs the slaves.
   package func bucketLag() async throws -> Duration {
-    let reply = try await call(
-      ImageOwnerMethods.checkInstances, CheckInstancesRequest(), seconds: 60)
-    return .milliseconds(reply.bucketLagMilliseconds)
+    .milliseconds(try await call(ImageOwnerMethods.getBucketLag, Empty(), seconds: 60).milliseconds)
   }
 
   /// Returns the answers if there is one for each question.

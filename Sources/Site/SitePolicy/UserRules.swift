@@ -7,18 +7,6 @@ extension MethodRule {
     .init(ImageUserMethods.keepQuery, [.reader, .researcher, .web], .init("kept a query", .query)),
     .init(ImageUserMethods.getFrame, [.reader, .researcher, .web], .init("viewed", .sent)),
     .init(
-      ImageUserMethods.getLists, [.reader, .researcher, .uploader, .web],
-      .init("read lists", .query)),
-    .init(
-      ImageUserMethods.changeList, [.reader, .researcher, .uploader, .web],
-      .init("changed a list", .updated)),
-    .init(
-      ImageUserMethods.findings, [.reader, .web], .init("changed a finding", .updated),
-      isRoutine: true),
-    .init(
-      ImageUserMethods.datasets, [.reader, .researcher, .officer, .web],
-      .init("used data sets", .query)),
-    .init(
       ImageUserMethods.syncSettings, [.web], .init("changed settings", .security), isRoutine: true),
     .init(ImageUserMethods.similar, [.gateway], .init("searched", .query)),
     .init(ImageUserMethods.getFile, [.reader, .researcher, .web], .init("opened", .sent)),
@@ -32,5 +20,17 @@ extension MethodRule {
     .init(
       ImageUserMethods.getGrowth, [.reader, .uploader, .admin, .operator, .web], isRoutine: true),
     .init(ImageUserMethods.userStatus, [.reader, .admin, .operator], isRoutine: true),
+    .init(ImageUserMethods.listPriors, [.reader, .uploader, .web], .init("listed", .query)),
+    .init(ImageUserMethods.reviewQuality, [.reader, .researcher, .web], .init("listed", .query)),
+    .init(ImageUserMethods.getLists, [.reader, .researcher, .web], .init("read lists", .query)),
+    .init(ImageUserMethods.changeList, [.reader, .researcher, .web], .init("changed a list", .updated)),
+    .init(ImageUserMethods.exportLists, [.uploader], and: [.admin], .init("read lists", .query)),
+    .init(ImageUserMethods.importList, [.uploader], and: [.admin], .init("changed a list", .updated)),
+    .init(ImageUserMethods.listFindings, [.reader, .web], isRoutine: true),
+    .init(ImageUserMethods.changeFinding, [.reader, .web], .init("changed a finding", .updated)),
+    .init(ImageUserMethods.listDatasets, [.reader, .researcher, .officer, .web], .init("listed data sets", .query)),
+    .init(ImageUserMethods.readDataset, [.reader, .researcher, .officer, .web], .init("read a data set", .query)),
+    .init(ImageUserMethods.freezeDataset, [.reader, .researcher, .web], .init("froze a data set", .updated)),
+    .init(ImageUserMethods.deleteDataset, [.reader, .researcher, .officer, .web], .init("deleted a data set", .deleted)),
   ]
 }

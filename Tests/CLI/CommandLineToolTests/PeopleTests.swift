@@ -113,10 +113,10 @@ private func digest(_ study: UInt8) -> [UInt8] { Array(repeating: study, count: 
       stored[digest(study)] = StoreReply(studyID: [study], patientID: [patient])
     }
     var acts: [[UInt8]] = []
-    var run = PatientImport(rows, stored: stored, as: command) { request in
+    var run = PatientImport(rows, stored: stored, as: command) { act, request in
       var ids: [UInt8] = []
       for case .id(let id)? in request.subjects.map(\.name) + [request.into?.name] { ids += id }
-      acts.append([UInt8(request.act.rawValue)] + ids)
+      acts.append([act.rawValue] + ids)
       return refuses
         ? TargetOutcome(failure: ItemFailure(RPCError(.failedPrecondition, "no")))
         : TargetOutcome(ids: [[9]])
@@ -154,9 +154,9 @@ private func digest(_ study: UInt8) -> [UInt8] { Array(repeating: study, count: 
     -> Bool
   {
     let expected = ChangePatientsRequest(
-      command: command.bytes, act: act, subjects: ids.map { SubjectTarget(name: .id($0)) },
+      command: command.bytes, subjects: ids.map { SubjectTarget(name: .id($0)) },
       into: into.map { SubjectTarget(name: .id($0)) })
-    return plan.request(as: command) == expected
+    return plan.act == act && plan.request(as: command) == expected
   }
 
   @Test func aMergeKeepsTheFirstPatientAndARepeatedOneDecidesNothing() {

@@ -49,28 +49,34 @@ import Testing
     web reader uploader: SiteHealth
     web reader uploader admin operator: GetGrowth
     web: SyncSettings
-    web reader: Findings
-    web reader researcher officer: Datasets
-    web reader researcher uploader: ImageUser/CompleteID ListSeries GetLists ChangeList
+    web reader: ListFindings ChangeFinding
+    web reader researcher officer: ListDatasets ReadDataset DeleteDataset
+    web reader researcher: FreezeDataset ReviewQuality GetLists ChangeList
+    web reader uploader: ListPriors
+    web reader researcher uploader: ImageUser/CompleteID ListSeries GetPixelStatus
     reader researcher uploader: MakeLink
     officer: Admit EndLogins
     officer auditor: WebStatus
-    web uploader: CheckFiles SetLabels Remove History Undo ChangePatients Review
+    web uploader: CheckFiles SetLabels Remove History Undo PlanUndo Restore PreviewLabels
+    web uploader: MergePatients SplitPatient MoveStudies ConfirmPatients
+    web uploader: ListReviewGroups ListReviewPictures ListReviewEvents DecideReview
     web uploader officer: GetPatients
-    uploader officer auditor: Retention
+    uploader officer auditor: ListRules ListHolds ExportHolds ImportHold ImportRule
+    officer: SetRule RemoveRule ListDue ConfirmDate FindHolds PlaceHolds ReleaseHold
     web reader researcher uploader: CheckPixels
     gateway web uploader: Store
     reader admin operator: UserStatus
-    gateway: Similar
-    gateway uploader: CheckInstances
+    gateway: Similar CheckSpool
+    gateway uploader: CheckInstances CheckBarred CompareStudies GetBucketLag
     uploader: DiscardRefused ComparePacs SendInstance
-    uploader: Move ListObjections
+    uploader: Move ListObjections ListEntries ReadReport ListWaitingReports
+    uploader: ExportKeptOut ImportKeptOut ExportLists ImportList
     uploader admin operator: OwnerStatus GatewayStatus
     uploader admin: RetryRefused
     uploader: ImageOwner/CompleteID
-    uploader officer: Withhold ListEntries
+    uploader officer: Withhold FindErasureSubjects
     mo: CheckExcluded
-    participant: SupportTraining
+    participant: CheckUploads CheckExclusions RecordTraining ContributeToHead
     uploader officer auditor: ListGrants
     admin operator: DaemonStatus AcknowledgeAlarms
     operator: ReleaseNode
@@ -109,6 +115,19 @@ import Testing
     let open = table.methods.filter { table.refusal(of: $0, to: nil) == nil }
     #expect(open == [KeyControlMethods.join.name, KeyControlMethods.renew.name])
     print("permissions: \(table.methods.count * Role.allCases.count) pairs of role and method")
+  }
+
+  @Test func movingASiteNeedsAnAdminAndTheReviewAReader() {
+    let names = Dictionary(grouping: PermissionTable.site.furtherRoles, by: \.value)
+      .mapValues { $0.compactMap { $0.key.split(separator: "/").last }.sorted() }
+    #expect(
+      names == [
+        [.admin]: [
+          "ExportHolds", "ExportKeptOut", "ExportLists", "ImportHold", "ImportKeptOut",
+          "ImportList", "ImportRule",
+        ],
+        [.reader]: ["DecideReview", "ListReviewEvents", "ListReviewGroups", "ListReviewPictures"],
+      ])
   }
 
   @Test func aStolenCoordinatorGetsNoKeyAndNoImage() throws {

@@ -1,5 +1,7 @@
 import Base
+import Enrollment
 import Messages
+import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing
@@ -37,6 +39,46 @@ import Testing
     await eventually { (try? await name(behind: channel)) == "first" }
     listed.withLock { $0 = 1..<2 }
     await eventually { (try? await name(behind: channel)) == "second" }
+  }
+
+  @Test func aDoorUsesOnlyADaemonOfItsOwnVersion() async throws {
+    let old = try Harness(limits: ConnectionLimits { $0.siteVersion -= 1 }) { router in
+      router.unary(SlaveCloudMethods.slaveStatus) { _, _ in SlaveStatusReply(node: "old") }
+    }
+    func door(_ servers: [Harness]) throws -> Channel {
+      let plain = try servers.map { try $0.channel() }
+      var expectation = PeerExpectation(cluster: "test", role: .slave)
+      expectation.needsOwnVersion = true
+      return Dialer { address, expected in
+        let model = plain.first { $0.address == address } ?? plain[0]
+        return Channel(
+          address: address, connector: model.destination.connector, expecting: expected,
+          loop: model.loop, logger: CapturedLog().logger)
+      }.channel(expecting: expectation) { plain.map { .init($0.address) } }
+    }
+    #expect(try await name(behind: door([old, server("new")])) == "new")
+    let error = await #expect(throws: RPCError.self) { try await name(behind: door([old])) }
+    #expect(error?.reason == .otherVersion && error?.code == .unavailable)
+  }
+
+  @Test func aDaemonAnswersAnotherVersionOnlyAboutItsStatus() async throws {
+    let own = try #require(Identity(cluster: "test", role: .imageOwner, node: "mo-1"))
+    let methods = [ImageOwnerMethods.ownerStatus.name, SlaveCloudMethods.slaveStatus.name]
+    let daemon = try Harness(
+      permissions: PermissionTable(Dictionary(uniqueKeysWithValues: methods.map { ($0, [.master]) })),
+      interceptors: [SiteGate(own)]
+    ) { router in
+      router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }
+      router.unary(SlaveCloudMethods.slaveStatus) { _, _ in SlaveStatusReply(node: "mo-1") }
+    }
+    let old = try daemon.channel(limits: ConnectionLimits { $0.siteVersion = 0 })
+    let options = CallOptions(timeout: .seconds(3000))
+    let error = await #expect(throws: RPCError.self) {
+      try await old.unary(ImageOwnerMethods.ownerStatus, Empty(), options)
+    }
+    #expect(error?.reason == .otherVersion)
+    #expect(try await name(behind: old) == "mo-1")
+    _ = try await daemon.channel().unary(ImageOwnerMethods.ownerStatus, Empty(), options)
   }
 
   @Test func callsMoveToTheNextServerAndTheLastErrorNamesAll() async throws {

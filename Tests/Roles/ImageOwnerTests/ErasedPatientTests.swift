@@ -41,8 +41,8 @@ import Testing
   }
 
   private func order(for patient: [UInt8]) async throws -> ErasureOrder {
-    let request = ListEntriesRequest(target: SubjectTarget(name: .id(patient)), onlySubjects: true)
-    let reply = try await fixture.ask(ImageOwnerMethods.listEntries, request)
+    let request = SubjectTarget(name: .id(patient))
+    let reply = try await fixture.ask(ImageOwnerMethods.findErasureSubjects, request)
     return ErasureOrder(
       subjectIDs: reply.subjectIDs, orderedAtMilliseconds: Self.orderedAt,
       patients: reply.erasedPatients)
@@ -208,7 +208,7 @@ import Testing
       ListedStudy(studyUid: "1.8.\($0)", date: $1, patient: her)
     }
     let barred = try await fixture.called(by: .gateway, "pacs-1")
-      .ask(ImageOwnerMethods.checkInstances, CheckInstancesRequest(studies: studies)).barredStudies
+      .ask(ImageOwnerMethods.checkBarred, CheckBarredRequest(studies: studies)).studies
     #expect(barred.map(\.index) == [0, 1, 3])
     #expect(barred.map(\.dropped.isEmpty) == [false, false, true])
   }

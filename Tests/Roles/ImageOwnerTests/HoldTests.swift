@@ -3,6 +3,7 @@ import Dicom
 import ImageTestSupport
 import Messages
 import RPC
+import SiteClient
 import SiteMessages
 import TestScheduling
 import TestSupport
@@ -11,14 +12,10 @@ import Testing
 @testable import ImageOwner
 
 extension OwnerFixture {
-  /// Calls `Retention` as the officer Eva, and joins the replies.
+  /// Asks or tells the owner as the officer Eva.
   @discardableResult
-  func retention(_ act: RetentionRequest.Act) async throws -> RetentionReply {
-    let parts = try await called(by: .officer, "eva").client.replies(
-      ImageOwnerMethods.retention, RetentionRequest(act: act))
-    var whole = try #require(parts.last)
-    whole.studies = parts.flatMap(\.studies)
-    return whole
+  func retention(_ act: RetentionAct) async throws -> RetentionReply {
+    try await called(by: .officer, "eva").site.retention(act)
   }
 
   @discardableResult
@@ -161,22 +158,21 @@ extension OwnerFixture {
   }
 
   @Test func anImportedHoldCoversItsPatientsAndStudiesOnceAndStaysReleased() async throws {
-    func ask(_ act: RetentionRequest.Act, as role: Role) async throws -> [LegalHold] {
-      try await fixture.called(by: [.uploader, role], "tom").client
-        .replies(ImageOwnerMethods.retention, RetentionRequest(act: act)).flatMap(\.holds)
+    func ask(_ act: RetentionAct, as role: Role) async throws -> [LegalHold] {
+      try await fixture.called(by: [.uploader, role], "tom").site.retention(act).holds
     }
     let file = slice(1, [.patientID: "200"]).file()
     let single = try await fixture.store(all: [file])[0]
     let hold = LegalHold(
       id: .init(repeating: 7, count: 16), reason: "claim 7", placedBy: "eva", patientIDs: ["300"])
-    let act = RetentionRequest.Act.importHold(.init(hold: hold, studyFiles: [sha256(file)]))
+    let act = RetentionAct.importHold(.init(hold: hold, studyFiles: [sha256(file)]))
     #expect(await refusalOf { _ = try await ask(act, as: .reader) }?.code == .permissionDenied)
     for _ in 1...2 { _ = try await ask(act, as: .admin) }
     let later = try await fixture.study(5, of: [.patientID: "300"])
     let free = try await fixture.study(6, of: [.patientID: "200"])
     #expect(try await areHeld(single, later, free) == [true, true, false])
     #expect(try await ask(.exportHolds(.init()), as: .admin).map(\.patientIDs) == [["300"]])
-    let listed = try await ask(.listHolds(Empty()), as: .reader)
+    let listed = try await ask(.listHolds, as: .reader)
     #expect(listed.map(\.patientIDs) == [[]] && listed.map(\.placedBy) == ["eva"])
     try await fixture.retention(.release(listed[0].id.hex))
     _ = try await ask(act, as: .admin)
@@ -186,10 +182,8 @@ extension OwnerFixture {
   @Test func aHoldNeedsAnOfficerAndAReason() async throws {
     let study = try await fixture.study(1, of: .anna)
     let hold = try await fixture.hold(.id(study.studyID))
-    let release = RetentionRequest(act: .release(hold.id.hex))
     let refusal = await refusalOf {
-      _ = try await fixture.called(by: .uploader, "tom").client.replies(
-        ImageOwnerMethods.retention, release)
+      _ = try await fixture.called(by: .uploader, "tom").site.retention(.release(hold.id.hex))
     }
     #expect(refusal?.code == .permissionDenied)
     for reason in [" ", "a\u{1B}b", String(repeating: "x", count: 201)] {

@@ -21,7 +21,7 @@ import Testing
   private func reports(of file: [UInt8]) async throws -> [String] {
     var files = try await fixture.listed(.id(file))
     try await files.completeReports {
-      try await fixture.ask(ImageOwnerMethods.listEntries, .init(longReport: $0)).reportText
+      try await fixture.ask(ImageOwnerMethods.readReport, $0).text
     }
     return files[0].metadata?.labels.values(of: Label.report) ?? []
   }

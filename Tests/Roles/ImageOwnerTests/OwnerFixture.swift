@@ -168,7 +168,7 @@ struct OwnerFixture: Sendable {
   @discardableResult
   func remove(_ id: [UInt8], restores: Bool = false) async throws -> ChangeReply {
     try await change(
-      ImageOwnerMethods.remove, .init(targets: [.init(name: .id(id))], restores: restores))
+      restores ? ImageOwnerMethods.restore : ImageOwnerMethods.remove, .init(targets: [.init(name: .id(id))]))
   }
 
   @discardableResult
@@ -199,7 +199,10 @@ struct OwnerFixture: Sendable {
   }
 
   func undo(_ selection: ChangeSelection, plan: [UInt8]) async throws -> HistoryReply {
-    try #require(
+    if plan.isEmpty {
+      return try #require(await client.replies(ImageOwnerMethods.planUndo, selection).first)
+    }
+    return try #require(
       await client.replies(ImageOwnerMethods.undo, .init(selection: selection, plan: plan)).first)
   }
 

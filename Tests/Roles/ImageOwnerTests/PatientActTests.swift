@@ -212,7 +212,7 @@ import Testing
     #expect(try await fixture.areWithheld([old, new]) == [true, true])
     let question = ExclusionQuestion(patients: ["100", "200"].map { Array($0.utf8) })
     let answers = try await fixture.called(by: .participant, "participant-1").client.replies(
-      ImageOwnerMethods.supportTraining, TrainingQuestion(subject: .exclusions(question)))
+      ImageOwnerMethods.checkExclusions, question)
     #expect(answers.first?.excluded == [true, false])
     try await fixture.undo(merge.command)
     #expect(try await fixture.areWithheld([old, new]) == [true, true])

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import ImageTestSupport
 import Messages
@@ -63,15 +64,15 @@ extension OwnerFixture {
     _ act: PatientAct, _ subjects: [[UInt8]], into: [UInt8]? = nil, command: [UInt8] = []
   ) async throws -> ChangeReply {
     let request = ChangePatientsRequest(
-      command: command, act: act, subjects: subjects.map { SubjectTarget(name: .id($0)) },
+      command: command, subjects: subjects.map { SubjectTarget(name: .id($0)) },
       into: into.map { SubjectTarget(name: .id($0)) })
-    return try await ask(ImageOwnerMethods.changePatients, request)
+    return try await ask(act.method, request)
   }
 
   @discardableResult
   func erasedIDs(_ name: SubjectTarget.Name) async throws -> [[UInt8]] {
-    let request = ListEntriesRequest(target: SubjectTarget(name: name), onlySubjects: true)
-    return try await ask(ImageOwnerMethods.listEntries, request).subjectIDs
+    let request = SubjectTarget(name: name)
+    return try await ask(ImageOwnerMethods.findErasureSubjects, request).subjectIDs
   }
 
   func isErasureRefused(_ name: SubjectTarget.Name) async -> Bool {

@@ -34,8 +34,8 @@ import Testing
   private func erasedIDs(_ name: SubjectTarget.Name, by caller: OwnerFixture? = nil) async throws
     -> [[UInt8]]
   {
-    let request = ListEntriesRequest(target: SubjectTarget(name: name), onlySubjects: true)
-    return try await (caller ?? fixture).ask(ImageOwnerMethods.listEntries, request).subjectIDs
+    let request = SubjectTarget(name: name)
+    return try await (caller ?? fixture).ask(ImageOwnerMethods.findErasureSubjects, request).subjectIDs
   }
 
   private func removal(of name: SubjectTarget.Name) async throws -> Reason? {

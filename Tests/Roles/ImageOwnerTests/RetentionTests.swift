@@ -3,6 +3,7 @@ import Dicom
 import ImageTestSupport
 import Messages
 import RPC
+import SiteClient
 import SiteMessages
 import SiteRules
 import TestScheduling
@@ -157,10 +158,10 @@ import Testing
   @Test func aRuleIsReplacedByItsNameAndIsInTheHistory() async throws {
     try await keep(years: 10)
     try await keep(years: 30)
-    #expect(try await fixture.retention(.listRules(Empty())).rules.map(\.years) == [30])
+    #expect(try await fixture.retention(.listRules).rules.map(\.years) == [30])
     try await fixture.undo(ChangeSelection(person: "eva"))
     #expect(try await fixture.retention(.removeRule(" general ")).rules.map(\.years) == [30])
-    #expect(try await fixture.retention(.listRules(Empty())).rules.isEmpty)
+    #expect(try await fixture.retention(.listRules).rules.isEmpty)
     #expect(try await fixture.history().count { $0.change.hasPrefix("retention: ") } == 4)
     #expect(await refusalOf { try await fixture.retention(.removeRule("x")) }?.code == .notFound)
     #expect(await refusalOf { try await keep(years: 151) }?.code == .invalidArgument)

@@ -129,9 +129,9 @@ import Testing
   @Test func erasingAFormerPatientIDTakesOnlyTheCopiesThatHaveIt() async throws {
     let wrong = try await fixture.store(slice(1))
     let right = try await fixture.store(slice(1, [.patientID: "P-2"]))
-    let request = ListEntriesRequest(target: .init(name: .patient("P-4711")), onlySubjects: true)
+    let request = SubjectTarget(name: .patient("P-4711"))
     #expect(
-      try await fixture.ask(ImageOwnerMethods.listEntries, request).subjectIDs == [wrong.patientID])
+      try await fixture.ask(ImageOwnerMethods.findErasureSubjects, request).subjectIDs == [wrong.patientID])
     try await fixture.network.erase([wrong.patientID])
     #expect(try await Array(entries().keys) == [right.fileID])
   }

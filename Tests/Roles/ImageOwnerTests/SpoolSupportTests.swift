@@ -37,14 +37,13 @@ import Testing
 
   private func ask(_ question: SpoolQuestion, as role: Role = .gateway) async throws -> SpoolAnswer
   {
-    let reply = try await fixture.called(by: role, "door").ask(
-      ImageOwnerMethods.checkInstances, CheckInstancesRequest(spool: question))
-    return try #require(reply.spool)
+    try await fixture.called(by: role, "door").ask(
+      ImageOwnerMethods.checkSpool, question)
   }
 
   private func erase(_ id: [UInt8]) async throws -> PendingErasure {
-    let request = ListEntriesRequest(target: SubjectTarget(name: .id(id)), onlySubjects: true)
-    let reply = try await fixture.ask(ImageOwnerMethods.listEntries, request)
+    let request = SubjectTarget(name: .id(id))
+    let reply = try await fixture.ask(ImageOwnerMethods.findErasureSubjects, request)
     let outcome = try await fixture.network.carryOut(
       ErasureOrder(
         subjectIDs: [id], orderedAtMilliseconds: Self.orderedAt, patients: reply.erasedPatients))

@@ -26,9 +26,9 @@ import Testing
     var study = study
     let series = ListedSeries(seriesUid: "1.2.2", instanceUids: numbers.map { "1.2.3.\($0)" })
     study.series = numbers.isEmpty ? [] : [series]
-    let request = CheckInstancesRequest(compared: [study], readsContent: reads)
+    let request = CompareStudiesRequest(studies: [study], readsContent: reads)
     return try await fixture.called(by: .gateway, "pacs-1")
-      .ask(ImageOwnerMethods.checkInstances, request).compared[0]
+      .ask(ImageOwnerMethods.compareStudies, request).studies[0]
   }
 
   @Test func aStudyIsCountedWithoutItsRemovedFiles() async throws {
@@ -71,7 +71,7 @@ import Testing
         instanceNumbers: [1, 7])
     ]
     let states = try await fixture.called(by: .gateway, "pacs-1")
-      .ask(ImageOwnerMethods.checkInstances, CheckInstancesRequest(compared: [study]))
+      .ask(ImageOwnerMethods.compareStudies, CompareStudiesRequest(studies: [study]))
       .compared[0].instances
     let expected: [ListedValues] = [.seriesDescription, [.seriesDescription, .instanceNumber]]
     #expect(states.map(\.differences) == expected.map(\.rawValue))

@@ -82,11 +82,4 @@ import Testing
     let refusal = await refusalOf { _ = try await fixture.patients(filter(["station": "CT 2"])) }
     #expect(refusal?.reason == .unanswerableFilter)
   }
-
-  @Test func anAnswerOfAnOlderDaemonIsRefused() throws {
-    let north = filter(["institution": "north"])
-    #expect(throws: RPCError.self) { try north.confirm(nil) }
-    try north.confirm(AttributeCoverage())
-    try SeriesFilter(modalities: ["CT"]).confirm(nil)
-  }
 }

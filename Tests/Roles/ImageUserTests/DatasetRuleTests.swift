@@ -90,7 +90,7 @@ import Testing
   }
 
   @Test func theFiltersOfACardNameNobody() {
-    var filter = SeriesFilter(modalities: ["MR"], patients: ["4711"], names: ["A12"])
+    var filter = SeriesFilter(patients: ["4711"], names: ["A12"]).with(.modality, ["MR"])
     filter.labels = [Label(key: "mrn", value: "4711")]
     filter.find = "meier"
     filter.text = "meier"

@@ -49,8 +49,11 @@ import Testing
   }
 
   private func ask(_ change: FindingsRequest.Change?) async throws -> FindingsReply {
-    try await fixture.client.unary(
-      ImageUserMethods.findings, FindingsRequest(change: change), fixture.options)
+    if change == nil {
+      return try await fixture.client.unary(ImageUserMethods.listFindings, Empty(), fixture.options)
+    }
+    return try await fixture.client.unary(
+      ImageUserMethods.changeFinding, FindingsRequest(change: change), fixture.options)
   }
 
   private func search(_ index: Int, _ change: (inout QueryImagesHeader) -> Void = { _ in })
@@ -133,14 +136,14 @@ import Testing
     for name in ["raised diaphragm", "pleural effusion"] {
       let refusal = await refusalOf {
         _ = try await other.unary(
-          ImageUserMethods.findings, FindingsRequest(change: .remove(name)), fixture.options)
+          ImageUserMethods.changeFinding, FindingsRequest(change: .remove(name)), fixture.options)
       }
       #expect(refusal?.code == .permissionDenied)
     }
     let forged = FindingDefinition(name: "forged", words: "mass", author: "ada")
     let refusal = await refusalOf {
       _ = try await other.unary(
-        ImageUserMethods.findings, FindingsRequest(change: .save(forged)), fixture.options)
+        ImageUserMethods.changeFinding, FindingsRequest(change: .save(forged)), fixture.options)
     }
     #expect(refusal?.code == .permissionDenied)
     other.close()

@@ -33,14 +33,15 @@ import Testing
       put: put.map { CaseListEntry(fileID: $0, note: "secret") })
     edit(&request)
     return try await (channel ?? fixture.client).unary(
-      ImageUserMethods.changeList, request, fixture.options
+      request.author.isEmpty ? ImageUserMethods.changeList : ImageUserMethods.importList, request, fixture.options
     ).entries.map(\.fileID)
   }
 
   private func lists(ofSite: Bool = false, over channel: Channel? = nil) async throws -> [CaseList]
   {
-    try await (channel ?? fixture.client).replies(
-      ImageUserMethods.getLists, GetListsRequest(ofSite: ofSite))
+    let channel = channel ?? fixture.client
+    if ofSite { return try await channel.replies(ImageUserMethods.exportLists, Empty()) }
+    return try await channel.replies(ImageUserMethods.getLists, GetListsRequest())
   }
 
   @discardableResult

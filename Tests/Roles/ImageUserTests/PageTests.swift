@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import ImageTestSupport
 import Messages
@@ -69,7 +70,7 @@ import Testing
     for limit: UInt32 in [1, 3, 18] {
       #expect(try await list(SeriesFilter(), limit: limit) == stored.map(\.id))
       #expect(
-        try await list(SeriesFilter(modalities: ["CT"]), limit: limit)
+        try await list(SeriesFilter().with(.modality, ["CT"]), limit: limit)
           == stored.filter { $0.patient.isMultiple(of: 2) }.map(\.id))
       #expect(try await list(period, limit: limit) == stored[2..<13].map(\.id))
     }

@@ -173,7 +173,7 @@ import Testing
 
     let site = try person(role).with(purpose: .care)
     var sink = MemorySink()
-    try await Export(.filter(SeriesFilter(modalities: ["MR"])), pseudonymised: true, at: site)
+    try await Export(.filter(SeriesFilter().with(.modality, ["MR"])), pseudonymised: true, at: site)
       .write(to: &sink, from: site)
     #expect(sink.files.count == 19)
     let lines = sink.omissions.split(separator: "\r\n").dropFirst()

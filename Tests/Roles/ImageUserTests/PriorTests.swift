@@ -37,10 +37,10 @@ import Testing
     try await fixture.site.view(of: object.fileIDs[0]).lineage.series.bytes
   }
 
-  private func list(_ request: ListSeriesRequest, _ fixture: UserFixture) async throws
+  private func list(_ request: ListPriorsRequest, _ fixture: UserFixture) async throws
     -> [SeriesEntry]
   {
-    try await fixture.listing(request).items.compactMap(\.series)
+    try await fixture.client.replies(ImageUserMethods.listPriors, request).flatMap(\.items).compactMap(\.series)
   }
 
   @Test func aListingNamesThePriorsOfTheSamePatientOnly() async throws {
@@ -48,7 +48,7 @@ import Testing
     let earlier = try await id(store(fixture, patient: 1, year: 2024), fixture)
     try await store(fixture, patient: 2, year: 2025)
     try await store(fixture, patient: 1, year: 2026)
-    let listed = try await list(ListSeriesRequest(withPriors: true), fixture)
+    let listed = try await list(ListPriorsRequest(), fixture)
     #expect(listed.map { $0.priors?.priors.map(\.seriesID) } == [[earlier], [], []])
     #expect(listed[1].priors?.obstacle == .firstStudy)
   }
@@ -57,7 +57,7 @@ import Testing
     let fixture = try UserFixture()
     let earlier = try await store(fixture, patient: 1, year: 2024, origin: -437, isFeetFirst: true)
     let current = try await id(store(fixture, patient: 1, year: 2026), fixture)
-    let request = ListSeriesRequest(ids: [try await id(earlier, fixture)], levelsAgainst: current)
+    let request = ListPriorsRequest(listing: .init(ids: [try await id(earlier, fixture)]), levelsAgainst: current)
     let level = try #require(await list(request, fixture).first?.level)
     #expect(abs(level.millimetres + 437) <= 3 && level.basis == .descriptors)
   }
@@ -67,7 +67,7 @@ import Testing
     let stranger = try await id(store(fixture, patient: 2, year: 2024), fixture)
     let current = try await id(store(fixture, patient: 1, year: 2026), fixture)
     let refusal = await refusalOf {
-      _ = try await list(ListSeriesRequest(ids: [stranger], levelsAgainst: current), fixture)
+      _ = try await list(ListPriorsRequest(listing: .init(ids: [stranger]), levelsAgainst: current), fixture)
     }
     #expect(refusal?.message.contains("different patients") == true)
   }

@@ -18,10 +18,9 @@ import Testing
       to: fixture.server.address, of: .imageUser, as: role, "anna")
     let person = try #require(Identity(uri: "sfmedir://test/main/\(role.rawValue)/anna"))
     let site = Site(of: person, timeouts: CallTimeouts(chosenSeconds: 300)) { _ in channel }
-    let request = ListSeriesRequest(quality: QualityRequest(key: "diagnosis", ids: ids))
-    let reply = try await site.list(request)
-    #expect(reply.items.isEmpty && reply.qualitySummary?.series == UInt64(reply.quality.count))
-    return reply.quality
+    let (rows, summary) = try await site.quality(QualityRequest(key: "diagnosis", ids: ids))
+    #expect(summary.series == UInt64(rows.count))
+    return rows
   }
 
   @Test func aCopyIsFoundUntilOneOfItsPatientsIsWithheld() async throws {

@@ -49,7 +49,7 @@ extension UserFixture {
 
   private func exportWithoutNames() async throws {
     let call = try await fixture.client.open(ImageUserMethods.getFile, fixture.options)
-    try await call.sendLast(GetFileRequest(fileID: file.bytes, pseudonymised: true))
+    try await call.sendLast(GetFileRequest(fileID: file.bytes, purpose: .research))
     while try await call.receive() != nil {}
   }
 

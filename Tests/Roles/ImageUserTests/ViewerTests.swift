@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import ImagePipeline
 import ImageTestSupport
@@ -167,7 +168,7 @@ extension UserFixture {
     } while request.after != 0
     #expect(sizes == [2, 2, 1])
     let counts = try await fixture.listing(
-      ListSeriesRequest(filter: SeriesFilter(sexes: ["F"]), limit: 1, withCounts: true)
+      ListSeriesRequest(filter: SeriesFilter().with(.sex, ["F"]), limit: 1, withCounts: true)
     ).counts
     let texts = counts?.values.map { "\($0.filter) \($0.value) \($0.series)" }.sorted()
     #expect(counts?.series == 3)

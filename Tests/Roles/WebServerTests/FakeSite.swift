@@ -32,7 +32,13 @@ final class FakeSite: Sendable {
       try await call.send(sync(call.receiveMessage()))
     }
     router.streaming(ImageOwnerMethods.store) { [self] in try await store($0) }
-    router.streaming(ImageOwnerMethods.undo) { [self] in try await undo($0) }
+    router.streaming(ImageOwnerMethods.planUndo) { [self] call in
+      _ = try await call.receiveMessage()
+      try await undo([], call)
+    }
+    router.streaming(ImageOwnerMethods.undo) { [self] in
+      try await undo($0.receiveMessage().plan, $0)
+    }
     router.streaming(ImageUserMethods.getFile) { [self] in try await getFile($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] call in
       _ = try await call.receiveMessage()
@@ -84,9 +90,8 @@ final class FakeSite: Sendable {
     }
   }
 
-  private func undo(_ call: ServerCall<UndoRequest, HistoryReply>) async throws {
-    let request = try await call.receiveMessage()
-    state.withLock { $0.undoPlans.append(request.plan) }
+  private func undo<Request>(_ plan: [UInt8], _ call: ServerCall<Request, HistoryReply>) async throws {
+    state.withLock { $0.undoPlans.append(plan) }
     let changes = state.withLock { $0.changes }
     for entry in changes { try await call.send(HistoryReply(entries: [entry], plan: sha256([1]))) }
   }

@@ -28,7 +28,7 @@ import Testing
         let request = try await call.receiveMessage()
         listings.withLock { $0.append(request) }
         let series = ListedItem(item: .series(SeriesEntry(central: Self.file, files: 3)))
-        try await call.send(ListSeriesReply(items: request.pseudonymised ? [] : [series]))
+        try await call.send(ListSeriesReply(items: request.purpose == .research ? [] : [series]))
       }
       router.streaming(ImageUserMethods.getFile) { call in
         let request = try await call.receiveMessage()
@@ -53,17 +53,16 @@ import Testing
     site = Site((channel, channel), for: person, reason: nil)
   }
 
-  @Test func aDaemonWithoutPurposesIsAskedByItsOwnFlags() async throws {
+  @Test func eachRequestStatesThePurpose() async throws {
     for asking in [site, site.with(purpose: .research)] {
       _ = try await asking.list(ListSeriesRequest())
       _ = try await asking.file(GetFileRequest(fileID: Self.file.fileID))
     }
     try await site.search(QueryImagesHeader(count: 1), query: nil) { _, _ in }
-    #expect(listings.withLock { $0.map(\.filter?.consented) } == [true, true])
-    #expect(listings.withLock { $0.map(\.pseudonymised) } == [false, true])
+    #expect(listings.withLock { $0.map(\.purpose) } == [.browsing, .research])
     #expect(fetches.withLock { $0.map(\.recent) } == [true, true])
-    #expect(fetches.withLock { $0.map(\.pseudonymised) } == [false, true])
-    #expect(searches.withLock { $0.map(\.filter?.consented) } == [true])
+    #expect(fetches.withLock { $0.map(\.purpose) } == [.browsing, .research])
+    #expect(searches.withLock { $0.map(\.purpose) } == [.browsing])
     await network.stop([server])
   }
 

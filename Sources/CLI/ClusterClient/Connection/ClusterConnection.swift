@@ -205,16 +205,20 @@ package final class ClusterConnection: Sendable {
   }
 
   private func channel(firstOf daemons: [ServiceClient.Endpoint], _ role: Role) -> Channel {
-    guard daemons.count > 1 else {
-      return channel(to: daemons[0].address, role: role, node: daemons[0].node)
+    let node = daemons.count == 1 ? daemons[0].node : nil
+    var expectation = PeerExpectation(cluster: configuration.cluster, role: role, node: node)
+    expectation.needsOwnVersion = role == .imageOwner || role == .imageUser
+    guard daemons.count > 1 || expectation.needsOwnVersion else {
+      return channel(to: daemons[0].address, role: role, node: node)
     }
     let dialer = Dialer(tls: tls, group: group, logger: logger, interceptors: interceptors)
-    let expectation = PeerExpectation(cluster: configuration.cluster, role: role)
     return channels.withLock { channels in
+      if let channel = channels[.anyDaemon(role)] { return channel }
       // The daemons return to the primary KCE, and a standby then learns of no progress.
       let channel =
-        channels[.anyDaemon(role)]
-        ?? dialer.channel(expecting: expectation, returnsToFirst: role == .keyControl) { daemons }
+        daemons.count == 1
+        ? dialer.channel(to: daemons[0].address, expecting: expectation)
+        : dialer.channel(expecting: expectation, returnsToFirst: role == .keyControl) { daemons }
       channels[.anyDaemon(role)] = channel
       return channel
     }

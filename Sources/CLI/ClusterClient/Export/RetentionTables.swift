@@ -120,7 +120,7 @@ package struct RetentionTables {
   }
 
   /// A request to the owner, with its name for a message.
-  package typealias Import = (name: String, act: RetentionRequest.Act)
+  package typealias Import = (name: String, act: RetentionAct)
 
   package var holdImports: [Import] {
     holds.flatMap { whole in
@@ -142,17 +142,13 @@ package struct RetentionTables {
 }
 
 extension RetentionTables {
-  /// Asks the owner for the holds and rules. An owner of level 1 has none.
+  /// Asks the owner for the holds and rules.
   ///
   /// - Parameter files: all files of the site.
   package init(at site: Site, of files: [FileEntry]) async throws {
-    do {
       self.init(
         holds: try await site.retention(.exportHolds(HoldExport())).holds,
-        rules: try await site.retention(.listRules(Empty())).rules)
-    } catch let error as RPCError where [.unimplemented, .permissionDenied].contains(error.code) {
-      self.init()
-    }
+        rules: try await site.retention(.listRules).rules)
     if holdsByID.isEmpty { return }
     let covered = try await site.holdIDs(over: files.map(\.studyID))
     add(files) { covered[$0] ?? [] }

@@ -101,12 +101,10 @@ struct ExportCommand: ClusterCommand {
       for role in [Role.uploader, .reader, .admin] { try cluster.require(role) }
       let files = try await site.allFiles()
       tables = try await SiteTables(files, objections: site.objections(), lists: site.allLists())
-      if let keptOut = try await site.keptOut() {
-        tables?.keptOut = keptOut
-      } else {
-        output.remark("the export lacks the erasures; upgrade all daemons, and export again")
-      }
-      tables?.findings = try await findings(at: site, output)
+      let keptOut = try await site.keptOut()
+      tables?.keptOut = keptOut
+      let findings = try await site.findings(after: nil).definitions
+      tables?.findings = findings
       let retention = try await RetentionTables(at: site, of: files)
       tables?.retention = retention
       if !retention.holds.isEmpty { try await warnOfHeldCopies(at: site, output) }
@@ -155,26 +153,10 @@ struct ExportCommand: ClusterCommand {
 
   /// Says if the site has data sets, because their ids mean nothing in another cluster.
   private func warnOfDatasets(at site: Site, _ output: Output) async throws {
-    var count = 0
-    do { count = try await site.datasets().sets.count { $0.deletedAtMilliseconds == 0 } } catch {
-      // A daemon of level 1 knows no sets.
-      guard [.unimplemented, .permissionDenied].contains((error as? RPCError)?.code) else {
-        throw error
-      }
-    }
+    let count = try await site.datasets().sets.count { $0.deletedAtMilliseconds == 0 }
     guard count > 0 else { return }
     output.remark(
       "the export lacks \(Units.count(count, "data set")); save each with 'sfmedir dataset get'")
-  }
-
-  private func findings(at site: Site, _ output: Output) async throws -> [FindingDefinition]? {
-    do { return try await site.findings(after: nil).definitions } catch let error as RPCError
-      where [.unimplemented, .permissionDenied].contains(error.code)
-    {
-      // A daemon of level 1 knows no findings. The caller has the role that a later one needs.
-      output.remark("the export lacks any saved findings; upgrade all daemons, and export again")
-      return nil
-    }
   }
 
   private static func failure(ofGone id: [UInt8]) -> CommandFailure {

@@ -125,7 +125,7 @@ struct ImportCommand: ClusterCommand {
       }
     }
     var placing = PatientImport(rows, stored: stored, as: owner.command) {
-      try await owner.change(ImageOwnerMethods.changePatients, $0, count: 1)[0]
+      try await owner.change($0.method, $1, count: 1)[0]
     }
     var failures: [any Error] = []
     do { try await placing.run() } catch { failures.append(error) }
@@ -201,7 +201,7 @@ struct ImportCommand: ClusterCommand {
       let request = ChangeListRequest(
         listID: list.listID, create: true, name: list.name, put: entries, author: list.author)
       do {
-        try await cluster.site(.imageUser).changeList(request)
+        try await cluster.site(.imageUser).importList(request)
       } catch {
         let failure = CommandFailure(error, during: "making \(name)")
         if failure.isUnanswered { throw failure }

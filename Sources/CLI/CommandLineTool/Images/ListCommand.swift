@@ -67,7 +67,7 @@ struct ListCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
 
-  private static let furtherKeys = Attribute.all.filter { $0.field == nil }.map { "\($0.name), " }
+  private static let furtherKeys = Attribute.all.filter(\.isFreeText).map { "\($0.name), " }
     .joined()
   private static let shownSeries: UInt32 = 100
 
@@ -193,11 +193,11 @@ struct ListCommand: ClusterCommand {
       limit: all || outputOptions.json || !ids.isEmpty ? 0 : Self.shownSeries,
       withFiles: files || outputOptions.json
         || !priors && ids.contains { Subject($0)?.level == .file },
-      maximumAgeMilliseconds: age.milliseconds, withApart: true, withPriors: priors)
+      maximumAgeMilliseconds: age.milliseconds, withApart: true)
     var listed = Listed()
     for part in ids.isEmpty ? [[]] : ids.calls() {
       request.ids = part
-      let end = try await user.forEach(in: request, showsGaps: true) { [request] item in
+      let end = try await user.forEach(in: request, with: priors ? .priors : nil, showsGaps: true) { [request] item in
         switch item {
         case .file(let file): add(file, to: &listed, output)
         case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)

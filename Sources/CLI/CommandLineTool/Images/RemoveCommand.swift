@@ -154,7 +154,7 @@ struct RemoveCommand: ClusterCommand {
   /// Returns what an erasure of the target must name. If that may be several people, throws a
   /// failure that lists them.
   private func erasedSubjects(of named: Targets.Named, in cluster: ClusterConnection) async throws
-    -> ListEntriesReply
+    -> ErasureSubjects
   {
     let owner = try cluster.site(.imageOwner)
     do {

@@ -29,11 +29,11 @@ struct ModelFetchCommand: ToolCommand {
       With --text-detector it gets the two ONNX files of PP-OCRv4 instead, from the hub or a \
       folder, and checks their SHA-256. 'sfmedir dev up' finds them by itself, or in the folder \
       that SFMEDIR_TEXT_DETECTOR names. In a real cluster, set 'text_detector' in the \
-      configuration of owners (docs/design/pixels.md).
+      configuration of owners (docs/operate/change-the-model.md).
 
       With --sentences it gets the multilingual model that finds other wording in reports, from \
       the hub (1.1 GB) or a folder. Users read it from the folder of their encoder \
-      (docs/design/meaning.md).
+      (docs/operate/change-the-model.md).
 
       EXAMPLE
         sfmedir admin model fetch

@@ -77,7 +77,7 @@ struct HoldCommand: ClusterCommand {
 
   private func list(at owner: Site, _ output: Output) async throws -> ExitStatus {
     let holds = try await during("listing the holds") {
-      try await owner.retention(.listHolds(Empty())).holds
+      try await owner.retention(.listHolds).holds
     }
     var table = Table([.init("hold"), .init("on"), .init("placed"), .init("by"), .init("reason")])
     for hold in holds {

@@ -121,7 +121,7 @@ struct RetentionCommand: ClusterCommand {
     let owner = try cluster.site(.imageOwner)
     let sheet = RetentionSheet(output: output)
     if acts > 0 { try cluster.require(.officer) }
-    func ask(_ action: String, _ act: RetentionRequest.Act) async throws -> RetentionReply {
+    func ask(_ action: String, _ act: RetentionAct) async throws -> RetentionReply {
       try await during(action) { try await owner.retention(act) }
     }
     if let code = erase.flatMap({ IDPrefix($0) }) {
@@ -139,7 +139,7 @@ struct RetentionCommand: ClusterCommand {
       }
     } else {
       if let today { _ = try await ask("confirming the date", .confirmedDay(day(of: today))) }
-      sheet.printRules(try await ask("listing the rules", .listRules(Empty())))
+      sheet.printRules(try await ask("listing the rules", .listRules))
     }
     return .success
   }

@@ -25,8 +25,6 @@ struct KeptAudit {
       }
       daemons = Dictionary(grouping: spans, by: \.node).sorted { $0.key < $1.key }
         .compactMap { uri, spans in Identity(uri: uri).map { ($0, spans) } }
-    } catch let error as RPCError where error.code == .unimplemented {
-      // Masters of an earlier version keep no audit.
     } catch {
       failure = CommandFailure(error, during: "listing the audit on the slaves")
     }

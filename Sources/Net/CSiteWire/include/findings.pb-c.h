@@ -167,7 +167,7 @@ typedef enum {
 } Sfmedir__V1__FindingsRequest__ChangeCase;
 
 /*
- * A request for the findings of a site, and to change one of them first.
+ * A request to change one finding of a site.
  */
 struct  Sfmedir__V1__FindingsRequest
 {

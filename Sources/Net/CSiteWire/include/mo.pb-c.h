@@ -41,6 +41,11 @@ typedef struct Sfmedir__V1__SpoolQuestion Sfmedir__V1__SpoolQuestion;
 typedef struct Sfmedir__V1__SpooledInstance Sfmedir__V1__SpooledInstance;
 typedef struct Sfmedir__V1__SpoolAnswer Sfmedir__V1__SpoolAnswer;
 typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
+typedef struct Sfmedir__V1__CheckBarredRequest Sfmedir__V1__CheckBarredRequest;
+typedef struct Sfmedir__V1__CheckBarredReply Sfmedir__V1__CheckBarredReply;
+typedef struct Sfmedir__V1__CompareStudiesRequest Sfmedir__V1__CompareStudiesRequest;
+typedef struct Sfmedir__V1__CompareStudiesReply Sfmedir__V1__CompareStudiesReply;
+typedef struct Sfmedir__V1__BucketLag Sfmedir__V1__BucketLag;
 typedef struct Sfmedir__V1__InstanceState Sfmedir__V1__InstanceState;
 typedef struct Sfmedir__V1__SubjectTarget Sfmedir__V1__SubjectTarget;
 typedef struct Sfmedir__V1__PatientDay Sfmedir__V1__PatientDay;
@@ -61,7 +66,10 @@ typedef struct Sfmedir__V1__GetPatientsRequest Sfmedir__V1__GetPatientsRequest;
 typedef struct Sfmedir__V1__ChangePatientsRequest Sfmedir__V1__ChangePatientsRequest;
 typedef struct Sfmedir__V1__HoldRequest Sfmedir__V1__HoldRequest;
 typedef struct Sfmedir__V1__DueQuestion Sfmedir__V1__DueQuestion;
-typedef struct Sfmedir__V1__RetentionRequest Sfmedir__V1__RetentionRequest;
+typedef struct Sfmedir__V1__RuleRequest Sfmedir__V1__RuleRequest;
+typedef struct Sfmedir__V1__EndRetentionRequest Sfmedir__V1__EndRetentionRequest;
+typedef struct Sfmedir__V1__ImportHoldRequest Sfmedir__V1__ImportHoldRequest;
+typedef struct Sfmedir__V1__ConfirmDateRequest Sfmedir__V1__ConfirmDateRequest;
 typedef struct Sfmedir__V1__RetentionReply Sfmedir__V1__RetentionReply;
 typedef struct Sfmedir__V1__ChangeSelection Sfmedir__V1__ChangeSelection;
 typedef struct Sfmedir__V1__HistoryEntry Sfmedir__V1__HistoryEntry;
@@ -70,11 +78,16 @@ typedef struct Sfmedir__V1__UndoRequest Sfmedir__V1__UndoRequest;
 typedef struct Sfmedir__V1__ListEntriesRequest Sfmedir__V1__ListEntriesRequest;
 typedef struct Sfmedir__V1__FileEntry Sfmedir__V1__FileEntry;
 typedef struct Sfmedir__V1__ListEntriesReply Sfmedir__V1__ListEntriesReply;
+typedef struct Sfmedir__V1__ErasureSubjects Sfmedir__V1__ErasureSubjects;
+typedef struct Sfmedir__V1__ReportText Sfmedir__V1__ReportText;
+typedef struct Sfmedir__V1__PageRequest Sfmedir__V1__PageRequest;
+typedef struct Sfmedir__V1__WaitingReportPage Sfmedir__V1__WaitingReportPage;
+typedef struct Sfmedir__V1__KeptOutPage Sfmedir__V1__KeptOutPage;
+typedef struct Sfmedir__V1__KeptOutImport Sfmedir__V1__KeptOutImport;
 typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
 typedef struct Sfmedir__V1__JobStatus Sfmedir__V1__JobStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
 typedef struct Sfmedir__V1__EncoderStatus Sfmedir__V1__EncoderStatus;
-typedef struct Sfmedir__V1__TrainingQuestion Sfmedir__V1__TrainingQuestion;
 typedef struct Sfmedir__V1__TrainingRecord Sfmedir__V1__TrainingRecord;
 typedef struct Sfmedir__V1__ExclusionQuestion Sfmedir__V1__ExclusionQuestion;
 typedef struct Sfmedir__V1__HeadQuestion Sfmedir__V1__HeadQuestion;
@@ -85,29 +98,6 @@ typedef struct Sfmedir__V1__TrainingAnswer Sfmedir__V1__TrainingAnswer;
 
 /* --- enums --- */
 
-/*
- * What a person decides about patients.
- */
-typedef enum _Sfmedir__V1__PatientAct {
-  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_UNSPECIFIED = 0,
-  /*
-   * The patients `subjects` and the patient `into` are one person, who keeps the id of `into`.
-   */
-  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_MERGE = 1,
-  /*
-   * The studies `subjects` of one patient are of another person, who becomes a new patient.
-   */
-  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_SPLIT = 2,
-  /*
-   * The studies `subjects` are of the patient `into`.
-   */
-  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_MOVE = 3,
-  /*
-   * The patients `subjects` are different people. A single patient is only one person.
-   */
-  SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_CONFIRM = 4
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PATIENT_ACT)
-} Sfmedir__V1__PatientAct;
 
 /* --- messages --- */
 
@@ -615,7 +605,7 @@ struct  Sfmedir__V1__ListedStudy
    */
   char *description;
   /*
-   * Some or all series of the study. Only CheckInstancesRequest.compared has them.
+   * Some or all series of the study. Only CompareStudies gets them.
    */
   size_t n_series;
   Sfmedir__V1__ListedSeries **series;
@@ -726,33 +716,11 @@ struct  Sfmedir__V1__CheckInstancesRequest
    * The study of the instances, or empty.
    */
   char *study_uid;
-  /*
-   * Their series in that study, or empty.
-   */
   char *series_uid;
-  /*
-   * Instead of instances: at most 1000 studies, to learn whether an erasure keeps them out.
-   */
-  size_t n_studies;
-  Sfmedir__V1__ListedStudy **studies;
-  /*
-   * Instead of instances: a question that only a gateway may ask.
-   */
-  Sfmedir__V1__SpoolQuestion *spool;
-  /*
-   * Instead of instances: studies to compare with the archive. At most 1000 studies, series and
-   * instances each. Either all studies have series, or none.
-   */
-  size_t n_compared;
-  Sfmedir__V1__ListedStudy **compared;
-  /*
-   * Whether an instance of `compared` is intact only if all its bytes can be read now.
-   */
-  protobuf_c_boolean reads_content;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_request__descriptor) \
-    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, 0,NULL, 0 }
+    , 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -835,36 +803,102 @@ struct  Sfmedir__V1__SpoolAnswer
 struct  Sfmedir__V1__CheckInstancesReply
 {
   ProtobufCMessage base;
-  /*
-   * The state for each UID, in order.
-   */
   size_t n_instances;
   Sfmedir__V1__InstanceState **instances;
-  /*
-   * The age from which stored files survive the loss of a machine that runs several slaves with
-   * buckets; 0 if there is no such machine. It is set only if the request names no UID.
-   */
-  uint64_t bucket_lag_milliseconds;
-  /*
-   * Whether a person has removed the named study or series as a whole.
-   */
   protobuf_c_boolean removed;
-  /*
-   * For each of the studies that an erasure keeps out: its `index`, and the `dropped` or the
-   * `failure` that its files would get.
-   */
-  size_t n_barred_studies;
-  Sfmedir__V1__StoreReply **barred_studies;
-  Sfmedir__V1__SpoolAnswer *spool;
-  /*
-   * The answer for each compared study, in order.
-   */
-  size_t n_compared;
-  Sfmedir__V1__StoredStudy **compared;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_reply__descriptor) \
-    , 0,NULL, 0, 0, 0,NULL, NULL, 0,NULL }
+    , 0,NULL, 0 }
+
+
+/*
+ * A question which studies an erasure keeps out.
+ */
+struct  Sfmedir__V1__CheckBarredRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000.
+   */
+  size_t n_studies;
+  Sfmedir__V1__ListedStudy **studies;
+};
+#define SFMEDIR__V1__CHECK_BARRED_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_barred_request__descriptor) \
+    , 0,NULL }
+
+
+/*
+ * The studies that an erasure keeps out.
+ */
+struct  Sfmedir__V1__CheckBarredReply
+{
+  ProtobufCMessage base;
+  /*
+   * For each of them: its `index`, and the `dropped` or the `failure` that its files would get.
+   */
+  size_t n_studies;
+  Sfmedir__V1__StoreReply **studies;
+};
+#define SFMEDIR__V1__CHECK_BARRED_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_barred_reply__descriptor) \
+    , 0,NULL }
+
+
+/*
+ * A request to compare the studies of a PACS with the archive.
+ */
+struct  Sfmedir__V1__CompareStudiesRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000 studies, series and instances each. Either all studies have series, or none.
+   */
+  size_t n_studies;
+  Sfmedir__V1__ListedStudy **studies;
+  /*
+   * Whether an instance is intact only if all its bytes can be read now.
+   */
+  protobuf_c_boolean reads_content;
+};
+#define SFMEDIR__V1__COMPARE_STUDIES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compare_studies_request__descriptor) \
+    , 0,NULL, 0 }
+
+
+/*
+ * What the archive has of the studies of a PACS.
+ */
+struct  Sfmedir__V1__CompareStudiesReply
+{
+  ProtobufCMessage base;
+  /*
+   * The answer for each study, in order.
+   */
+  size_t n_studies;
+  Sfmedir__V1__StoredStudy **studies;
+};
+#define SFMEDIR__V1__COMPARE_STUDIES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compare_studies_reply__descriptor) \
+    , 0,NULL }
+
+
+/*
+ * How far the buckets lag behind the slaves.
+ */
+struct  Sfmedir__V1__BucketLag
+{
+  ProtobufCMessage base;
+  /*
+   * The age from which stored files survive the loss of a machine that runs several slaves with
+   * buckets; 0 if there is no such machine.
+   */
+  uint64_t milliseconds;
+};
+#define SFMEDIR__V1__BUCKET_LAG__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__bucket_lag__descriptor) \
+    , 0 }
 
 
 /*
@@ -1093,16 +1127,10 @@ struct  Sfmedir__V1__LabelRequest
    * Whether to set labels as given, for an import. Otherwise a stronger or later diagnosis stays.
    */
   protobuf_c_boolean verbatim;
-  /*
-   * Instead of `changes`: changes whose outcomes are wanted, and which are not made. A daemon that
-   * lacks this field refuses the request, whereas it would ignore a flag.
-   */
-  size_t n_previewed;
-  Sfmedir__V1__LabelChange **previewed;
 };
 #define SFMEDIR__V1__LABEL_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_request__descriptor) \
-    , {0,NULL}, 0,NULL, 0, 0,NULL }
+    , {0,NULL}, 0,NULL, 0 }
 
 
 /*
@@ -1188,25 +1216,12 @@ struct  Sfmedir__V1__RemoveRequest
    * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
-  /*
-   * The subjects to remove; at most 1000.
-   */
   size_t n_targets;
   Sfmedir__V1__SubjectTarget **targets;
-  /*
-   * Whether to restore instead: a named file, which displaces another copy of its instance, or the
-   * files of a wider subject's last removal.
-   */
-  protobuf_c_boolean restores;
-  /*
-   * Instead of targets: parts of what another cluster keeps out. Each gets an outcome.
-   */
-  size_t n_imported;
-  Sfmedir__V1__KeptOut **imported;
 };
 #define SFMEDIR__V1__REMOVE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_request__descriptor) \
-    , {0,NULL}, 0,NULL, 0, 0,NULL }
+    , {0,NULL}, 0,NULL }
 
 
 /*
@@ -1368,11 +1383,7 @@ struct  Sfmedir__V1__GetPatientsRequest
 struct  Sfmedir__V1__ChangePatientsRequest
 {
   ProtobufCMessage base;
-  /*
-   * The id for undo, or empty (LabelRequest.command).
-   */
   ProtobufCBinaryData command;
-  Sfmedir__V1__PatientAct act;
   /*
    * At most 1000 patients or studies.
    */
@@ -1382,7 +1393,7 @@ struct  Sfmedir__V1__ChangePatientsRequest
 };
 #define SFMEDIR__V1__CHANGE_PATIENTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_patients_request__descriptor) \
-    , {0,NULL}, SFMEDIR__V1__PATIENT_ACT__PATIENT_ACT_UNSPECIFIED, 0,NULL, NULL }
+    , {0,NULL}, 0,NULL, NULL }
 
 
 /*
@@ -1397,10 +1408,14 @@ struct  Sfmedir__V1__HoldRequest
   size_t n_targets;
   Sfmedir__V1__SubjectTarget **targets;
   char *reason;
+  /*
+   * The id for the history, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
 };
 #define SFMEDIR__V1__HOLD_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__hold_request__descriptor) \
-    , 0,NULL, (char *)protobuf_c_empty_string }
+    , 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 /*
@@ -1424,56 +1439,82 @@ struct  Sfmedir__V1__DueQuestion
     , 0, 0,NULL }
 
 
-typedef enum {
-  SFMEDIR__V1__RETENTION_REQUEST__ACT__NOT_SET = 0,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_LIST_RULES = 2,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_LIST_HOLDS = 3,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_SET_RULE = 4,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_REMOVE_RULE = 5,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_HOLD = 6,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_RELEASE = 7,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_DUE = 8,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_ERASURE = 9,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_CONFIRMED_DAY = 10,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_EXPORT_HOLDS = 90,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_IMPORT_HOLD = 91,
-  SFMEDIR__V1__RETENTION_REQUEST__ACT_IMPORT_RULE = 92
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__RETENTION_REQUEST__ACT__CASE)
-} Sfmedir__V1__RetentionRequest__ActCase;
-
 /*
- * A question or a change about rules and holds (docs/design/retention.md).
+ * A request to set or to import a rule of retention.
  */
-struct  Sfmedir__V1__RetentionRequest
+struct  Sfmedir__V1__RuleRequest
 {
   ProtobufCMessage base;
   /*
    * The id for the history, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
-  Sfmedir__V1__RetentionRequest__ActCase act_case;
-  union {
-    Sfmedir__V1__CarriedHold *import_hold;
-    Sfmedir__V1__DueQuestion *due;
-    Sfmedir__V1__Empty *list_holds;
-    Sfmedir__V1__Empty *list_rules;
-    Sfmedir__V1__ErasureOrder *erasure;
-    Sfmedir__V1__HoldExport *export_holds;
-    Sfmedir__V1__HoldRequest *hold;
-    Sfmedir__V1__RetentionRule *import_rule;
-    Sfmedir__V1__RetentionRule *set_rule;
-    char *release;
-    char *remove_rule;
-    uint32_t confirmed_day;
-  };
+  Sfmedir__V1__RetentionRule *rule;
 };
-#define SFMEDIR__V1__RETENTION_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__retention_request__descriptor) \
-    , {0,NULL}, SFMEDIR__V1__RETENTION_REQUEST__ACT__NOT_SET, {0} }
+#define SFMEDIR__V1__RULE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__rule_request__descriptor) \
+    , {0,NULL}, NULL }
 
 
 /*
- * One part of the answer of Retention. A call returns at least one.
+ * A request to remove a rule of retention, or to release a legal hold.
+ */
+struct  Sfmedir__V1__EndRetentionRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The id for the history, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  /*
+   * The name of the rule, or the first 12 to 32 digits of the hold's id.
+   */
+  char *name;
+};
+#define SFMEDIR__V1__END_RETENTION_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__end_retention_request__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A request to place a hold of another cluster.
+ */
+struct  Sfmedir__V1__ImportHoldRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The id for the history, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  Sfmedir__V1__CarriedHold *hold;
+};
+#define SFMEDIR__V1__IMPORT_HOLD_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__import_hold_request__descriptor) \
+    , {0,NULL}, NULL }
+
+
+/*
+ * A request to confirm the date by which studies are due.
+ */
+struct  Sfmedir__V1__ConfirmDateRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The id for the history, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  /*
+   * Today as an officer knows it, in days since 1970. The clocks must agree.
+   */
+  uint32_t day;
+};
+#define SFMEDIR__V1__CONFIRM_DATE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__confirm_date_request__descriptor) \
+    , {0,NULL}, 0 }
+
+
+/*
+ * One part of an answer about rules and holds. A call returns at least one.
  */
 struct  Sfmedir__V1__RetentionReply
 {
@@ -1489,7 +1530,7 @@ struct  Sfmedir__V1__RetentionReply
   size_t n_holds;
   Sfmedir__V1__LegalHold **holds;
   /*
-   * For `hold`: one for each target, in order.
+   * For PlaceHolds: one for each target, in order.
    */
   size_t n_outcomes;
   Sfmedir__V1__TargetOutcome **outcomes;
@@ -1506,7 +1547,7 @@ struct  Sfmedir__V1__RetentionReply
    */
   char *clock_today;
   /*
-   * For `export_holds`: the holds over each study that has some.
+   * For ExportHolds: the holds over each study that has some.
    */
   size_t n_covered;
   Sfmedir__V1__NameHolds **covered;
@@ -1632,7 +1673,7 @@ struct  Sfmedir__V1__HistoryReply
 
 
 /*
- * A request to show or to carry out the undo of some changes.
+ * A request to carry out the undo of some changes.
  */
 struct  Sfmedir__V1__UndoRequest
 {
@@ -1642,8 +1683,7 @@ struct  Sfmedir__V1__UndoRequest
    */
   Sfmedir__V1__ChangeSelection *selection;
   /*
-   * The `plan` of an earlier answer, which is then carried out. Empty: only show what would be
-   * taken back.
+   * The `plan` in the answer of PlanUndo.
    */
   ProtobufCBinaryData plan;
 };
@@ -1682,27 +1722,10 @@ struct  Sfmedir__V1__ListEntriesRequest
    * Whether files have the stored labels of all levels, even overridden ones, for an export.
    */
   protobuf_c_boolean with_stored_labels;
-  /*
-   * Whether to return only the ids that an erasure must name. The call fails with SeveralPatients
-   * if they may cover several people. Officers may ask only this, and only about an id.
-   */
-  protobuf_c_boolean only_subjects;
-  /*
-   * A label with a `text_key`. If it is present, the reply has only its whole text.
-   */
-  Sfmedir__V1__Label *long_report;
-  /*
-   * Whether to list what the site keeps out instead, from `after` on. Only admins may ask.
-   */
-  protobuf_c_boolean kept_out;
-  /*
-   * Whether to list the waiting reports instead, from `after` on.
-   */
-  protobuf_c_boolean waiting;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, 0, 0, NULL, 0, 0 }
+    , {0,NULL}, 0, 0, 0, NULL, 0 }
 
 
 /*
@@ -1777,46 +1800,116 @@ struct  Sfmedir__V1__ListEntriesReply
   ProtobufCMessage base;
   size_t n_files;
   Sfmedir__V1__FileEntry **files;
-  /*
-   * Whether further files follow this page.
-   */
   protobuf_c_boolean more;
-  /*
-   * The answer to `long_report`.
-   */
-  char *report_text;
-  /*
-   * The answer to `only_subjects`; otherwise empty.
-   */
-  size_t n_subject_ids;
-  ProtobufCBinaryData *subject_ids;
-  /*
-   * With `subject_ids`: what its patients stand for.
-   */
-  size_t n_erased_patients;
-  Sfmedir__V1__ErasedPatient **erased_patients;
-  /*
-   * The answer to `kept_out`.
-   */
-  size_t n_kept_out;
-  Sfmedir__V1__KeptOut **kept_out;
-  /*
-   * With `kept_out`: the `after` of the next page. It is never empty.
-   */
-  ProtobufCBinaryData kept_out_after;
-  /*
-   * The answer to `waiting`.
-   */
-  size_t n_waiting;
-  Sfmedir__V1__WaitingReport **waiting;
-  /*
-   * With `waiting`: the `after` of the next page; empty after the last.
-   */
-  ProtobufCBinaryData waiting_after;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_reply__descriptor) \
-    , 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0,NULL, {0,NULL} }
+    , 0,NULL, 0 }
+
+
+/*
+ * The ids that an erasure of a target must name.
+ */
+struct  Sfmedir__V1__ErasureSubjects
+{
+  ProtobufCMessage base;
+  size_t n_subject_ids;
+  ProtobufCBinaryData *subject_ids;
+  /*
+   * What its patients stand for.
+   */
+  size_t n_erased_patients;
+  Sfmedir__V1__ErasedPatient **erased_patients;
+};
+#define SFMEDIR__V1__ERASURE_SUBJECTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_subjects__descriptor) \
+    , 0,NULL, 0,NULL }
+
+
+/*
+ * The whole text of a report.
+ */
+struct  Sfmedir__V1__ReportText
+{
+  ProtobufCMessage base;
+  char *text;
+};
+#define SFMEDIR__V1__REPORT_TEXT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_text__descriptor) \
+    , (char *)protobuf_c_empty_string }
+
+
+/*
+ * A request for a page of a list.
+ */
+struct  Sfmedir__V1__PageRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The `next` of the previous page, or empty.
+   */
+  ProtobufCBinaryData after;
+};
+#define SFMEDIR__V1__PAGE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__page_request__descriptor) \
+    , {0,NULL} }
+
+
+/*
+ * One page of the reports that wait for their studies.
+ */
+struct  Sfmedir__V1__WaitingReportPage
+{
+  ProtobufCMessage base;
+  size_t n_reports;
+  Sfmedir__V1__WaitingReport **reports;
+  /*
+   * The `after` of the next page; empty after the last.
+   */
+  ProtobufCBinaryData next;
+};
+#define SFMEDIR__V1__WAITING_REPORT_PAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__waiting_report_page__descriptor) \
+    , 0,NULL, {0,NULL} }
+
+
+/*
+ * One page of the erasures and tombstones of a site.
+ */
+struct  Sfmedir__V1__KeptOutPage
+{
+  ProtobufCMessage base;
+  size_t n_parts;
+  Sfmedir__V1__KeptOut **parts;
+  /*
+   * The `after` of the next page; empty after the last.
+   */
+  ProtobufCBinaryData next;
+};
+#define SFMEDIR__V1__KEPT_OUT_PAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_out_page__descriptor) \
+    , 0,NULL, {0,NULL} }
+
+
+/*
+ * A request to keep out what another cluster does.
+ */
+struct  Sfmedir__V1__KeptOutImport
+{
+  ProtobufCMessage base;
+  /*
+   * The id for undo, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  /*
+   * Each gets an outcome.
+   */
+  size_t n_parts;
+  Sfmedir__V1__KeptOut **parts;
+};
+#define SFMEDIR__V1__KEPT_OUT_IMPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_out_import__descriptor) \
+    , {0,NULL}, 0,NULL }
 
 
 /*
@@ -2004,32 +2097,6 @@ struct  Sfmedir__V1__EncoderStatus
 #define SFMEDIR__V1__ENCODER_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__encoder_status__descriptor) \
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
-
-
-typedef enum {
-  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__NOT_SET = 0,
-  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_EXCLUSIONS = 1,
-  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_HEAD = 2,
-  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_RECORD = 14
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__CASE)
-} Sfmedir__V1__TrainingQuestion__SubjectCase;
-
-/*
- * A question of a site's participant, which has no keys, to its owner (docs/design/federation.md).
- */
-struct  Sfmedir__V1__TrainingQuestion
-{
-  ProtobufCMessage base;
-  Sfmedir__V1__TrainingQuestion__SubjectCase subject_case;
-  union {
-    Sfmedir__V1__ExclusionQuestion *exclusions;
-    Sfmedir__V1__HeadQuestion *head;
-    Sfmedir__V1__TrainingRecord *record;
-  };
-};
-#define SFMEDIR__V1__TRAINING_QUESTION__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__training_question__descriptor) \
-    , SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__NOT_SET, {0} }
 
 
 /*
@@ -2223,7 +2290,7 @@ struct  Sfmedir__V1__HeadAnswer
 
 
 /*
- * An owner's answer to a TrainingQuestion.
+ * An owner's answer to its site's participant. Each method sets only the fields that concern it.
  */
 struct  Sfmedir__V1__TrainingAnswer
 {
@@ -2248,7 +2315,7 @@ struct  Sfmedir__V1__TrainingAnswer
   size_t n_held;
   protobuf_c_boolean *held;
   /*
-   * Whether the masters have the TrainingRecord. They keep none at level 1.
+   * Whether the masters have the TrainingRecord.
    */
   protobuf_c_boolean is_recorded;
 };
@@ -2320,6 +2387,21 @@ void   sfmedir__v1__spool_answer__init
 /* Sfmedir__V1__CheckInstancesReply methods */
 void   sfmedir__v1__check_instances_reply__init
                      (Sfmedir__V1__CheckInstancesReply         *message);
+/* Sfmedir__V1__CheckBarredRequest methods */
+void   sfmedir__v1__check_barred_request__init
+                     (Sfmedir__V1__CheckBarredRequest         *message);
+/* Sfmedir__V1__CheckBarredReply methods */
+void   sfmedir__v1__check_barred_reply__init
+                     (Sfmedir__V1__CheckBarredReply         *message);
+/* Sfmedir__V1__CompareStudiesRequest methods */
+void   sfmedir__v1__compare_studies_request__init
+                     (Sfmedir__V1__CompareStudiesRequest         *message);
+/* Sfmedir__V1__CompareStudiesReply methods */
+void   sfmedir__v1__compare_studies_reply__init
+                     (Sfmedir__V1__CompareStudiesReply         *message);
+/* Sfmedir__V1__BucketLag methods */
+void   sfmedir__v1__bucket_lag__init
+                     (Sfmedir__V1__BucketLag         *message);
 /* Sfmedir__V1__InstanceState methods */
 void   sfmedir__v1__instance_state__init
                      (Sfmedir__V1__InstanceState         *message);
@@ -2380,9 +2462,18 @@ void   sfmedir__v1__hold_request__init
 /* Sfmedir__V1__DueQuestion methods */
 void   sfmedir__v1__due_question__init
                      (Sfmedir__V1__DueQuestion         *message);
-/* Sfmedir__V1__RetentionRequest methods */
-void   sfmedir__v1__retention_request__init
-                     (Sfmedir__V1__RetentionRequest         *message);
+/* Sfmedir__V1__RuleRequest methods */
+void   sfmedir__v1__rule_request__init
+                     (Sfmedir__V1__RuleRequest         *message);
+/* Sfmedir__V1__EndRetentionRequest methods */
+void   sfmedir__v1__end_retention_request__init
+                     (Sfmedir__V1__EndRetentionRequest         *message);
+/* Sfmedir__V1__ImportHoldRequest methods */
+void   sfmedir__v1__import_hold_request__init
+                     (Sfmedir__V1__ImportHoldRequest         *message);
+/* Sfmedir__V1__ConfirmDateRequest methods */
+void   sfmedir__v1__confirm_date_request__init
+                     (Sfmedir__V1__ConfirmDateRequest         *message);
 /* Sfmedir__V1__RetentionReply methods */
 void   sfmedir__v1__retention_reply__init
                      (Sfmedir__V1__RetentionReply         *message);
@@ -2407,6 +2498,24 @@ void   sfmedir__v1__file_entry__init
 /* Sfmedir__V1__ListEntriesReply methods */
 void   sfmedir__v1__list_entries_reply__init
                      (Sfmedir__V1__ListEntriesReply         *message);
+/* Sfmedir__V1__ErasureSubjects methods */
+void   sfmedir__v1__erasure_subjects__init
+                     (Sfmedir__V1__ErasureSubjects         *message);
+/* Sfmedir__V1__ReportText methods */
+void   sfmedir__v1__report_text__init
+                     (Sfmedir__V1__ReportText         *message);
+/* Sfmedir__V1__PageRequest methods */
+void   sfmedir__v1__page_request__init
+                     (Sfmedir__V1__PageRequest         *message);
+/* Sfmedir__V1__WaitingReportPage methods */
+void   sfmedir__v1__waiting_report_page__init
+                     (Sfmedir__V1__WaitingReportPage         *message);
+/* Sfmedir__V1__KeptOutPage methods */
+void   sfmedir__v1__kept_out_page__init
+                     (Sfmedir__V1__KeptOutPage         *message);
+/* Sfmedir__V1__KeptOutImport methods */
+void   sfmedir__v1__kept_out_import__init
+                     (Sfmedir__V1__KeptOutImport         *message);
 /* Sfmedir__V1__HeadStatus methods */
 void   sfmedir__v1__head_status__init
                      (Sfmedir__V1__HeadStatus         *message);
@@ -2419,9 +2528,6 @@ void   sfmedir__v1__node_status_reply__init
 /* Sfmedir__V1__EncoderStatus methods */
 void   sfmedir__v1__encoder_status__init
                      (Sfmedir__V1__EncoderStatus         *message);
-/* Sfmedir__V1__TrainingQuestion methods */
-void   sfmedir__v1__training_question__init
-                     (Sfmedir__V1__TrainingQuestion         *message);
 /* Sfmedir__V1__TrainingRecord methods */
 void   sfmedir__v1__training_record__init
                      (Sfmedir__V1__TrainingRecord         *message);
@@ -2442,7 +2548,6 @@ void   sfmedir__v1__training_answer__init
                      (Sfmedir__V1__TrainingAnswer         *message);
 /* --- descriptors --- */
 
-extern const ProtobufCEnumDescriptor    sfmedir__v1__patient_act__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__attribute_values__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__derived_attributes__descriptor;
@@ -2464,6 +2569,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__spool_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_instance__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spool_answer__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_barred_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_barred_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__compare_studies_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__compare_studies_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__bucket_lag__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_day__descriptor;
@@ -2484,7 +2594,10 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__hold_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__due_question__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__retention_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__rule_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__end_retention_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__import_hold_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__confirm_date_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__retention_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor;
@@ -2493,11 +2606,16 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__undo_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_subjects__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__report_text__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__page_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_report_page__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__kept_out_page__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__kept_out_import__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__job_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__encoder_status__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__training_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor;

@@ -31,6 +31,7 @@ typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
 typedef struct Sfmedir__V1__ApartSeries Sfmedir__V1__ApartSeries;
 typedef struct Sfmedir__V1__ApartCounts Sfmedir__V1__ApartCounts;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
+typedef struct Sfmedir__V1__ListPriorsRequest Sfmedir__V1__ListPriorsRequest;
 typedef struct Sfmedir__V1__QualityRequest Sfmedir__V1__QualityRequest;
 typedef struct Sfmedir__V1__QualityCase Sfmedir__V1__QualityCase;
 typedef struct Sfmedir__V1__QualityIssue Sfmedir__V1__QualityIssue;
@@ -60,7 +61,8 @@ typedef struct Sfmedir__V1__CaseListEntry Sfmedir__V1__CaseListEntry;
 typedef struct Sfmedir__V1__CaseList Sfmedir__V1__CaseList;
 typedef struct Sfmedir__V1__GetListsRequest Sfmedir__V1__GetListsRequest;
 typedef struct Sfmedir__V1__ChangeListRequest Sfmedir__V1__ChangeListRequest;
-typedef struct Sfmedir__V1__DatasetsRequest Sfmedir__V1__DatasetsRequest;
+typedef struct Sfmedir__V1__FreezeDatasetRequest Sfmedir__V1__FreezeDatasetRequest;
+typedef struct Sfmedir__V1__DeleteDatasetRequest Sfmedir__V1__DeleteDatasetRequest;
 typedef struct Sfmedir__V1__SiteSetting Sfmedir__V1__SiteSetting;
 typedef struct Sfmedir__V1__SiteSettings Sfmedir__V1__SiteSettings;
 typedef struct Sfmedir__V1__SiteHealthReply Sfmedir__V1__SiteHealthReply;
@@ -216,7 +218,7 @@ struct  Sfmedir__V1__AttributeCondition
 
 
 /*
- * A daemon's confirmation that it has applied SeriesFilter.attributes.
+ * The series that SeriesFilter.attributes could not be applied to.
  */
 struct  Sfmedir__V1__AttributeCoverage
 {
@@ -240,19 +242,8 @@ struct  Sfmedir__V1__SeriesFilter
 {
   ProtobufCMessage base;
   /*
-   * Modalities. An empty value matches files that state none.
-   */
-  size_t n_modalities;
-  char **modalities;
-  size_t n_planes;
-  char **planes;
-  size_t n_body_parts;
-  char **body_parts;
-  size_t n_sexes;
-  char **sexes;
-  /*
-   * Conditions on the attributes that have no field of their own. A daemon refuses a name that it
-   * does not know. A caller must refuse an answer without AttributeCoverage.
+   * Conditions on attributes. An empty value matches series that state none. A daemon refuses a
+   * name that it does not know.
    */
   size_t n_attributes;
   Sfmedir__V1__AttributeCondition **attributes;
@@ -289,8 +280,7 @@ struct  Sfmedir__V1__SeriesFilter
    */
   char *text;
   /*
-   * Whether to omit withheld patients, whatever the purpose is. Daemons that know no purposes omit
-   * them only then.
+   * Whether to omit withheld patients, whatever the purpose is.
    */
   protobuf_c_boolean consented;
   /*
@@ -315,14 +305,14 @@ struct  Sfmedir__V1__SeriesFilter
   char *find;
   /*
    * What the reports must say about the findings of `text` and `find`: affirmed, suspected or
-   * unknown. Empty: affirmed. A caller must refuse an answer without AttributeCoverage.
+   * unknown. Empty: affirmed.
    */
   size_t n_verdicts;
   char **verdicts;
 };
 #define SFMEDIR__V1__SERIES_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -443,11 +433,11 @@ struct  Sfmedir__V1__SeriesEntry
   size_t n_clause_verdicts;
   char **clause_verdicts;
   /*
-   * The answer to `with_priors`.
+   * Only from ListPriors.
    */
   Sfmedir__V1__PriorChoice *priors;
   /*
-   * The answer to `levels_against`.
+   * Only from ListPriors.
    */
   Sfmedir__V1__LevelMatch *level;
 };
@@ -526,10 +516,6 @@ struct  Sfmedir__V1__ListSeriesRequest
    */
   ProtobufCBinaryData cursor;
   /*
-   * The `next` of the previous page; 0 for the first page.
-   */
-  uint64_t after;
-  /*
    * Whether the last message has FilterCounts.
    */
   protobuf_c_boolean with_counts;
@@ -544,14 +530,7 @@ struct  Sfmedir__V1__ListSeriesRequest
    * s.
    */
   protobuf_c_boolean recent;
-  /*
-   * Whether the series come with their `features`.
-   */
   protobuf_c_boolean with_features;
-  /*
-   * The same as the purpose research, also for daemons that know no purposes.
-   */
-  protobuf_c_boolean pseudonymised;
   Sfmedir__V1__Purpose purpose;
   /*
    * Whether the replies say what the purpose leaves out. A researcher learns nothing about withheld
@@ -562,27 +541,29 @@ struct  Sfmedir__V1__ListSeriesRequest
    * Whether the first page of a search by words also has the series that are listed apart.
    */
   protobuf_c_boolean with_apart;
-  /*
-   * Whether a short list also has `studies`.
-   */
   protobuf_c_boolean with_studies;
-  /*
-   * Whether each series comes with its `priors`. Researchers get none.
-   */
-  protobuf_c_boolean with_priors;
-  /*
-   * The id of a series with which each listed series gets a common `level`. The call fails if one
-   * of them is of another person.
-   */
-  ProtobufCBinaryData levels_against;
-  /*
-   * Asks for the quality of the selected series. The replies then have `quality` and no items.
-   */
-  Sfmedir__V1__QualityRequest *quality;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, {0,NULL}, 0, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0, 0, {0,NULL}, NULL }
+    , NULL, 0, 0, 0, {0,NULL}, 0, 0,NULL, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0, 0, 0 }
+
+
+/*
+ * A request for series with their earlier ones, or with the levels that they share with a series.
+ */
+struct  Sfmedir__V1__ListPriorsRequest
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ListSeriesRequest *listing;
+  /*
+   * The id of a series with which each listed series gets a common `level`. The call fails if one
+   * of them is of another person. Empty: each series comes with its `priors`.
+   */
+  ProtobufCBinaryData levels_against;
+};
+#define SFMEDIR__V1__LIST_PRIORS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_priors_request__descriptor) \
+    , NULL, {0,NULL} }
 
 
 /*
@@ -600,10 +581,12 @@ struct  Sfmedir__V1__QualityRequest
    */
   size_t n_ids;
   ProtobufCBinaryData *ids;
+  Sfmedir__V1__SeriesFilter *filter;
+  Sfmedir__V1__Purpose purpose;
 };
 #define SFMEDIR__V1__QUALITY_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__quality_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, NULL, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED }
 
 
 /*
@@ -755,17 +738,10 @@ struct  Sfmedir__V1__ListSeriesReply
 {
   ProtobufCMessage base;
   /*
-   * The series, the latest studies first.
+   * The cursor of the next page, if the limit has cut the list. Only in the last message.
    */
   size_t n_items;
   Sfmedir__V1__ListedItem **items;
-  /*
-   * The `after` for the next page, if the limit has cut the list; else 0. Only in the last message.
-   */
-  uint64_t next;
-  /*
-   * The cursor of the next page, if the limit has cut the list. Only in the last message.
-   */
   ProtobufCBinaryData next_cursor;
   /*
    * The answer to `with_counts`; only in the last message.
@@ -810,7 +786,7 @@ struct  Sfmedir__V1__ListSeriesReply
    */
   Sfmedir__V1__ApartCounts *apart_counts;
   /*
-   * The answer to `quality`, the highest scores first.
+   * Only from ReviewQuality; the highest scores first.
    */
   size_t n_quality;
   Sfmedir__V1__QualityRow **quality;
@@ -821,7 +797,7 @@ struct  Sfmedir__V1__ListSeriesReply
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, {0,NULL}, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, NULL }
+    , 0,NULL, {0,NULL}, NULL, NULL, NULL, 0, 0, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, NULL }
 
 
 /*
@@ -1186,13 +1162,9 @@ struct  Sfmedir__V1__GetFileRequest
   protobuf_c_boolean uncompressed;
   /*
    * Whether the daemon need not ask the masters if they have reported their changes in the last 5
-   * s. It then also reads ahead. Daemons that know no purposes refuse withheld patients only then.
+   * s. It then also reads ahead.
    */
   protobuf_c_boolean recent;
-  /*
-   * The same as the purpose research, also for daemons that know no purposes.
-   */
-  protobuf_c_boolean pseudonymised;
   Sfmedir__V1__Purpose purpose;
   /*
    * Whether to return removed and replaced files too, if a data set keeps them.
@@ -1201,7 +1173,7 @@ struct  Sfmedir__V1__GetFileRequest
 };
 #define SFMEDIR__V1__GET_FILE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_request__descriptor) \
-    , {0,NULL}, 0, 0,NULL, 0, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0 }
+    , {0,NULL}, 0, 0,NULL, 0, 0, SFMEDIR__V1__PURPOSE__PURPOSE_UNSPECIFIED, 0 }
 
 
 /*
@@ -1384,8 +1356,7 @@ struct  Sfmedir__V1__GetFrameRequest
    */
   protobuf_c_boolean is_raw;
   /*
-   * What a stored frame is wanted for. A caller who states research must refuse a reply without
-   * `is_for_research`.
+   * What a stored frame is wanted for.
    */
   Sfmedir__V1__Purpose purpose;
   Sfmedir__V1__GetFrameRequest__PictureCase picture_case;
@@ -1434,14 +1405,10 @@ struct  Sfmedir__V1__FrameReply
    */
   uint32_t frames;
   Sfmedir__V1__FrameDisplay *display;
-  /*
-   * Whether the gate has admitted the frame for research.
-   */
-  protobuf_c_boolean is_for_research;
 };
 #define SFMEDIR__V1__FRAME_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_reply__descriptor) \
-    , 0, 0, 0, 0, 0, 0, 0, 0, 0, NULL, 0 }
+    , 0, 0, 0, 0, 0, 0, 0, 0, 0, NULL }
 
 
 /*
@@ -1545,15 +1512,10 @@ struct  Sfmedir__V1__GetListsRequest
    * The id of one list. Empty: all lists of the caller, the latest change first.
    */
   ProtobufCBinaryData list_id;
-  /*
-   * Whether to return all lists of the site, with withheld patients, for an export. The caller must
-   * have the roles uploader and admin.
-   */
-  protobuf_c_boolean of_site;
 };
 #define SFMEDIR__V1__GET_LISTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_lists_request__descriptor) \
-    , {0,NULL}, 0 }
+    , {0,NULL} }
 
 
 /*
@@ -1583,7 +1545,7 @@ struct  Sfmedir__V1__ChangeListRequest
   size_t n_remove;
   ProtobufCBinaryData *remove;
   /*
-   * The list's author, for an import by an uploader who is an admin too. Empty: the caller.
+   * The list's author. Only ImportList takes one.
    */
   char *author;
   /*
@@ -1601,36 +1563,37 @@ struct  Sfmedir__V1__ChangeListRequest
     , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL }
 
 
-typedef enum {
-  SFMEDIR__V1__DATASETS_REQUEST__ACTION__NOT_SET = 0,
-  SFMEDIR__V1__DATASETS_REQUEST__ACTION_LIST = 1,
-  SFMEDIR__V1__DATASETS_REQUEST__ACTION_READ = 2,
-  SFMEDIR__V1__DATASETS_REQUEST__ACTION_FREEZE = 3,
-  SFMEDIR__V1__DATASETS_REQUEST__ACTION_DISCARD = 4
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__DATASETS_REQUEST__ACTION__CASE)
-} Sfmedir__V1__DatasetsRequest__ActionCase;
-
 /*
- * A request about data sets.
+ * A request to freeze a data set.
  */
-struct  Sfmedir__V1__DatasetsRequest
+struct  Sfmedir__V1__FreezeDatasetRequest
 {
   ProtobufCMessage base;
+  Sfmedir__V1__DatasetPlan *plan;
   /*
    * The series to freeze.
    */
   Sfmedir__V1__SeriesFilter *filter;
-  Sfmedir__V1__DatasetsRequest__ActionCase action_case;
-  union {
-    Sfmedir__V1__DatasetListing *list;
-    Sfmedir__V1__DatasetPlan *freeze;
-    Sfmedir__V1__DatasetReading *read;
-    char *discard;
-  };
 };
-#define SFMEDIR__V1__DATASETS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__datasets_request__descriptor) \
-    , NULL, SFMEDIR__V1__DATASETS_REQUEST__ACTION__NOT_SET, {0} }
+#define SFMEDIR__V1__FREEZE_DATASET_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__freeze_dataset_request__descriptor) \
+    , NULL, NULL }
+
+
+/*
+ * A request to delete one version of a data set.
+ */
+struct  Sfmedir__V1__DeleteDatasetRequest
+{
+  ProtobufCMessage base;
+  /*
+   * NAME:VERSION.
+   */
+  char *reference;
+};
+#define SFMEDIR__V1__DELETE_DATASET_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_dataset_request__descriptor) \
+    , (char *)protobuf_c_empty_string }
 
 
 /*
@@ -1727,6 +1690,9 @@ void   sfmedir__v1__apart_counts__init
 /* Sfmedir__V1__ListSeriesRequest methods */
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message);
+/* Sfmedir__V1__ListPriorsRequest methods */
+void   sfmedir__v1__list_priors_request__init
+                     (Sfmedir__V1__ListPriorsRequest         *message);
 /* Sfmedir__V1__QualityRequest methods */
 void   sfmedir__v1__quality_request__init
                      (Sfmedir__V1__QualityRequest         *message);
@@ -1814,9 +1780,12 @@ void   sfmedir__v1__get_lists_request__init
 /* Sfmedir__V1__ChangeListRequest methods */
 void   sfmedir__v1__change_list_request__init
                      (Sfmedir__V1__ChangeListRequest         *message);
-/* Sfmedir__V1__DatasetsRequest methods */
-void   sfmedir__v1__datasets_request__init
-                     (Sfmedir__V1__DatasetsRequest         *message);
+/* Sfmedir__V1__FreezeDatasetRequest methods */
+void   sfmedir__v1__freeze_dataset_request__init
+                     (Sfmedir__V1__FreezeDatasetRequest         *message);
+/* Sfmedir__V1__DeleteDatasetRequest methods */
+void   sfmedir__v1__delete_dataset_request__init
+                     (Sfmedir__V1__DeleteDatasetRequest         *message);
 /* Sfmedir__V1__SiteSetting methods */
 void   sfmedir__v1__site_setting__init
                      (Sfmedir__V1__SiteSetting         *message);
@@ -1843,6 +1812,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_priors_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__quality_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__quality_case__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__quality_issue__descriptor;
@@ -1872,7 +1842,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__datasets_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__freeze_dataset_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__delete_dataset_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_setting__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_settings__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_health_reply__descriptor;

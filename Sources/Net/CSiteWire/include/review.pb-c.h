@@ -21,6 +21,7 @@ typedef struct Sfmedir__V1__ReviewGroup Sfmedir__V1__ReviewGroup;
 typedef struct Sfmedir__V1__ReviewDiagnosis Sfmedir__V1__ReviewDiagnosis;
 typedef struct Sfmedir__V1__ReviewSelection Sfmedir__V1__ReviewSelection;
 typedef struct Sfmedir__V1__ReviewChange Sfmedir__V1__ReviewChange;
+typedef struct Sfmedir__V1__ReviewLimit Sfmedir__V1__ReviewLimit;
 typedef struct Sfmedir__V1__ReviewRequest Sfmedir__V1__ReviewRequest;
 typedef struct Sfmedir__V1__ReviewEvent Sfmedir__V1__ReviewEvent;
 typedef struct Sfmedir__V1__ReviewReply Sfmedir__V1__ReviewReply;
@@ -405,36 +406,34 @@ struct  Sfmedir__V1__ReviewChange
     , SFMEDIR__V1__REVIEW_SCOPE__REVIEW_SCOPE_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__REVIEW_VERDICT__REVIEW_VERDICT_UNSPECIFIED, 0,NULL, 0,NULL, 0, 0,NULL }
 
 
-typedef enum {
-  SFMEDIR__V1__REVIEW_REQUEST__QUESTION__NOT_SET = 0,
-  SFMEDIR__V1__REVIEW_REQUEST__QUESTION_OVERVIEW = 1,
-  SFMEDIR__V1__REVIEW_REQUEST__QUESTION_PICTURES = 2,
-  SFMEDIR__V1__REVIEW_REQUEST__QUESTION_HISTORY = 3,
-  SFMEDIR__V1__REVIEW_REQUEST__QUESTION_CHANGE = 4
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__REVIEW_REQUEST__QUESTION__CASE)
-} Sfmedir__V1__ReviewRequest__QuestionCase;
+/*
+ * The most items that an answer of the review may have.
+ */
+struct  Sfmedir__V1__ReviewLimit
+{
+  ProtobufCMessage base;
+  uint32_t limit;
+};
+#define SFMEDIR__V1__REVIEW_LIMIT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__review_limit__descriptor) \
+    , 0 }
+
 
 /*
- * A question to the review, or a decision.
+ * A request to change a decision.
  */
 struct  Sfmedir__V1__ReviewRequest
 {
   ProtobufCMessage base;
+  Sfmedir__V1__ReviewChange *change;
   /*
-   * With `change`: the id for undo, or empty (LabelRequest.command).
+   * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
-  Sfmedir__V1__ReviewRequest__QuestionCase question_case;
-  union {
-    Sfmedir__V1__ReviewChange *change;
-    Sfmedir__V1__ReviewSelection *pictures;
-    uint32_t history;
-    uint32_t overview;
-  };
 };
 #define SFMEDIR__V1__REVIEW_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__review_request__descriptor) \
-    , {0,NULL}, SFMEDIR__V1__REVIEW_REQUEST__QUESTION__NOT_SET, {0} }
+    , NULL, {0,NULL} }
 
 
 /*
@@ -460,7 +459,7 @@ struct  Sfmedir__V1__ReviewEvent
 
 
 /*
- * One part of the answer of Review. A call returns at least one.
+ * One part of an answer of the review. A call returns at least one.
  */
 struct  Sfmedir__V1__ReviewReply
 {
@@ -528,6 +527,9 @@ void   sfmedir__v1__review_selection__init
 /* Sfmedir__V1__ReviewChange methods */
 void   sfmedir__v1__review_change__init
                      (Sfmedir__V1__ReviewChange         *message);
+/* Sfmedir__V1__ReviewLimit methods */
+void   sfmedir__v1__review_limit__init
+                     (Sfmedir__V1__ReviewLimit         *message);
 /* Sfmedir__V1__ReviewRequest methods */
 void   sfmedir__v1__review_request__init
                      (Sfmedir__V1__ReviewRequest         *message);
@@ -553,6 +555,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__review_group__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_diagnosis__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_change__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__review_limit__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_event__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_reply__descriptor;

@@ -55,10 +55,14 @@ struct  Sfmedir__V1__Hello
    * Whether the sender of this message answers a MemoryOffer.
    */
   protobuf_c_boolean shares_memory;
+  /*
+   * The version of the methods of a site's daemons. They work only between equal versions.
+   */
+  uint32_t site_version;
 };
 #define SFMEDIR__V1__HELLO__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__hello__descriptor) \
-    , 0, 0, 0, 0, 0, 0 }
+    , 0, 0, 0, 0, 0, 0, 0 }
 
 
 /*

@@ -87,6 +87,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case providerFailed = "ProviderFailed"
   /// the user's PostgreSQL fails
   case indexDatabaseFailed = "IndexDatabaseFailed"
+  /// a program and a daemon of its site have different versions
+  case otherVersion = "OtherVersion"
   /// no leading master has answered this daemon for 5 seconds
   case mastersUnreachable = "MastersUnreachable"
   /// the catalogue lacks changes, or is being filled
@@ -475,6 +477,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .listFull: .failedPrecondition
     case .providerFailed: .failedPrecondition
     case .indexDatabaseFailed: .unavailable
+    case .otherVersion: .unavailable
     case .mastersUnreachable: .unavailable
     case .catalogueBehind: .unavailable
     case .digestMismatch: .dataLoss
@@ -652,6 +655,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// Zero forbids retries. With nil, only the RPC's status code and deadline limit them.
   public var retryWindow: Duration? {
     switch self {
+    case .otherVersion: .seconds(1)
     case .mastersUnreachable: .seconds(1)
     case .notEnoughSlaves: .seconds(0)
     case .notEnoughDomains: .seconds(0)
@@ -686,6 +690,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .listFull: "start another list, or delete one"
     case .providerFailed: "check the issuer's URL, and that the web server can reach it and trusts its certificate"
     case .indexDatabaseFailed: "'sfmedir status' shows why"
+    case .otherVersion: "upgrade all programs of the site; see the changelog"
     case .mastersUnreachable: "check the network to the masters; see docs/runbooks/link-down.md"
     case .catalogueBehind: "wait until 'sfmedir status' shows a complete index, and try again"
     case .patientWithheld: "'sfmedir admin study release' ends this, if the patient agrees"

@@ -9,11 +9,13 @@ public struct Hello: WireMessage, Equatable {
   public var connectionWindowBytes: UInt32 = 0
   public var maximumStreams: UInt32 = 0
   public var sharesMemory: Bool = false
+  public var siteVersion: UInt32 = 0
 
   public init() {}
   public init(
     protocolVersion: UInt32 = 0, maximumFrameBytes: UInt32 = 0, streamWindowBytes: UInt32 = 0,
-    connectionWindowBytes: UInt32 = 0, maximumStreams: UInt32 = 0, sharesMemory: Bool = false
+    connectionWindowBytes: UInt32 = 0, maximumStreams: UInt32 = 0, sharesMemory: Bool = false,
+    siteVersion: UInt32 = 0
   ) {
     self.protocolVersion = protocolVersion
     self.maximumFrameBytes = maximumFrameBytes
@@ -21,6 +23,7 @@ public struct Hello: WireMessage, Equatable {
     self.connectionWindowBytes = connectionWindowBytes
     self.maximumStreams = maximumStreams
     self.sharesMemory = sharesMemory
+    self.siteVersion = siteVersion
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Hello>) { sfmedir__v1__hello__init(c) }
@@ -31,6 +34,7 @@ public struct Hello: WireMessage, Equatable {
     try a.copy(&connectionWindowBytes, &c.connection_window_bytes)
     try a.copy(&maximumStreams, &c.maximum_streams)
     try a.copy(&sharesMemory, &c.shares_memory)
+    try a.copy(&siteVersion, &c.site_version)
   }
 }
 

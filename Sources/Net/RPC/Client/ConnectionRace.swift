@@ -84,7 +84,13 @@ final class ConnectionRace: @unchecked Sendable {
     let connection = Connection(
       loop: loop, side: .client, transport: transport, limits: limits, logger: logger)
     connection.admit = { destination.expectation.refusal(of: $0) }
-    connection.onReady = { [self] _ in won(place) }
+    connection.onReady = { [self, unowned connection] peer in
+      guard destination.expectation.needsOwnVersion,
+        connection.peerHello?.siteVersion != limits.siteVersion
+      else { return won(place) }
+      let node = peer?.node ?? "the daemon"
+      connection.cut(RPCError(.otherVersion, "\(node) has another version than this program"))
+    }
     connection.onClosed = { [self] error in
       var error = error
       error.message = "\(destination.connector.name): \(error.message)"

@@ -63,9 +63,10 @@ struct StandIns: Sendable {
     let present = servers()
     known = known.filter { present.contains($0.key) }
     for server in present where known[server] == nil {
-      let named = PeerExpectation(
+      var named = PeerExpectation(
         cluster: expectation.cluster, role: expectation.role, node: server.node,
         site: expectation.site)
+      named.needsOwnVersion = expectation.needsOwnVersion
       known[server] = dialer.channel(to: server.address, expecting: named).destination
     }
     return present.compactMap { known[$0] }

@@ -8,6 +8,8 @@ public struct PeerExpectation: Sendable, Hashable {
   public let node: String?
   /// The site that the server must belong to, or nil to accept any site.
   public let site: String?
+  /// Whether the server must have the client's version of a site's methods.
+  public var needsOwnVersion = false
 
   public init(cluster: String, role: Role, node: String? = nil, site: String? = nil) {
     self.site = site

@@ -69,7 +69,8 @@ extension Connection {
       maximumFrameBytes: UInt32(limits.maximumFrameBytes),
       streamWindowBytes: UInt32(limits.streamWindowBytes),
       connectionWindowBytes: UInt32(limits.connectionWindowBytes),
-      maximumStreams: UInt32(limits.maximumStreams), sharesMemory: sharesMemory)
+      maximumStreams: UInt32(limits.maximumStreams), sharesMemory: sharesMemory,
+      siteVersion: limits.siteVersion)
     hello.encode { room(.hello, 0, 0, $0) }
   }
 

@@ -86,4 +86,9 @@ public struct ConnectionLimits: Sendable {
   static let maximumMetadataEntries = 64
   static let maximumMetadataBytes = 16 << 10
   static let protocolVersion: UInt32 = 1
+  /// The version of the methods of a site's daemons. Raise it in a release that changes their
+  /// meaning: a site's programs then use only each other.
+  public static let presentSiteVersion: UInt32 = 3
+  /// The version that this side states. Only tests change it.
+  package var siteVersion = presentSiteVersion
 }

@@ -6,6 +6,8 @@ public struct PermissionTable: Sendable, Equatable {
   private var open: Set<String>
   /// Methods that affect all sites, so that only callers of ``Identity/mainSite`` may call them.
   public let clusterWide: Set<String>
+  /// The roles that a person needs for a method, all of them, besides one of the allowed ones.
+  public var furtherRoles: [String: Set<Role>] = [:]
 
   /// Creates a table of permissions for RPC methods, which are given by their full names.
   ///
@@ -25,9 +27,11 @@ public struct PermissionTable: Sendable, Equatable {
   ///
   /// - Parameter clusterWide: further methods that only callers of ``Identity/mainSite`` may call.
   public func adding(_ more: [String: Set<Role>], clusterWide: Set<String>) -> PermissionTable {
-    PermissionTable(
+    var table = PermissionTable(
       allowed.merging(more) { own, _ in own }, open: open,
       clusterWide: self.clusterWide.union(clusterWide))
+    table.furtherRoles = furtherRoles
+    return table
   }
 
   /// Whether the caller must name a person who may call the method. A method that all members may
@@ -59,6 +63,14 @@ public struct PermissionTable: Sendable, Equatable {
     guard clusterWide.contains(method), caller.site != Identity.mainSite else { return nil }
     return RPCError(
       .otherSite, "\(method) affects all sites; it is for the site '\(Identity.mainSite)'")
+  }
+
+  /// Throws if a person lacks one of the method's ``furtherRoles``.
+  func requireFurtherRoles(of method: String, from caller: Identity?) throws(RPCError) {
+    guard !furtherRoles.isEmpty, let caller, caller.role.isPerson,
+      let missing = furtherRoles[method]?.subtracting(caller.roles).map(\.rawValue).min()
+    else { return }
+    throw RPCError(.permissionDenied, "\(method) also needs the role \(missing)")
   }
 
   /// Whether a role may call a method.

@@ -26,7 +26,11 @@ extension Server {
       idempotency: entry.route.idempotency, loop: connection.loop)
     context.origin = (connection, stream.id)
     context.callAudit = configuration.auditor.map(CallAudit.init)
-    do { try context.resolveStandIn(configuration.permissions) } catch {
+    context.callerSiteVersion = connection.peerHello?.siteVersion ?? 0
+    do throws(RPCError) {
+      try context.resolveStandIn(configuration.permissions)
+      try configuration.permissions.requireFurtherRoles(of: context.method, from: context.caller)
+    } catch {
       report(error, start, connection.peer)
       return refuse(stream, error, context, waits: true)
     }

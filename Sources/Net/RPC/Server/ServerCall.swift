@@ -20,6 +20,8 @@ public struct CallContext: Sendable {
   public let metadata: [MetadataEntry]
   /// Whether the called method can be repeated safely, as the schema declares.
   public let idempotency: Idempotency
+  /// The version of a site's methods that the caller has stated.
+  public internal(set) var callerSiteVersion = ConnectionLimits.presentSiteVersion
   /// The loop whose clock is used; nil for the machine's clock.
   private let loop: EventLoop?
   /// The audit of this call; nil if the server has no auditor.

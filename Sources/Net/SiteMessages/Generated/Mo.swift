@@ -625,24 +625,14 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
   public var instanceUids: [String] = []
   public var studyUid: String = ""
   public var seriesUid: String = ""
-  public var studies: [ListedStudy] = []
-  public var spool: SpoolQuestion?
-  public var compared: [ListedStudy] = []
-  public var readsContent: Bool = false
 
   public init() {}
   public init(
-    instanceUids: [String] = [], studyUid: String = "", seriesUid: String = "",
-    studies: [ListedStudy] = [], spool: SpoolQuestion? = nil, compared: [ListedStudy] = [],
-    readsContent: Bool = false
+    instanceUids: [String] = [], studyUid: String = "", seriesUid: String = ""
   ) {
     self.instanceUids = instanceUids
     self.studyUid = studyUid
     self.seriesUid = seriesUid
-    self.studies = studies
-    self.spool = spool
-    self.compared = compared
-    self.readsContent = readsContent
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesRequest>) { sfmedir__v1__check_instances_request__init(c) }
@@ -650,10 +640,6 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
     try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
     try a.copy(&studyUid, &c.study_uid)
     try a.copy(&seriesUid, &c.series_uid)
-    try a.copy(&studies, &c.studies, &c.n_studies)
-    try a.copy(&spool, &c.spool)
-    try a.copy(&compared, &c.compared, &c.n_compared)
-    try a.copy(&readsContent, &c.reads_content)
   }
 }
 
@@ -732,33 +718,103 @@ public struct SpoolAnswer: WireMessage, Equatable {
 
 public struct CheckInstancesReply: WireMessage, Equatable {
   public var instances: [InstanceState] = []
-  public var bucketLagMilliseconds: UInt64 = 0
   public var removed: Bool = false
-  public var barredStudies: [StoreReply] = []
-  public var spool: SpoolAnswer?
-  public var compared: [StoredStudy] = []
 
   public init() {}
   public init(
-    instances: [InstanceState] = [], bucketLagMilliseconds: UInt64 = 0, removed: Bool = false,
-    barredStudies: [StoreReply] = [], spool: SpoolAnswer? = nil, compared: [StoredStudy] = []
+    instances: [InstanceState] = [], removed: Bool = false
   ) {
     self.instances = instances
-    self.bucketLagMilliseconds = bucketLagMilliseconds
     self.removed = removed
-    self.barredStudies = barredStudies
-    self.spool = spool
-    self.compared = compared
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesReply>) { sfmedir__v1__check_instances_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CheckInstancesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&instances, &c.instances, &c.n_instances)
-    try a.copy(&bucketLagMilliseconds, &c.bucket_lag_milliseconds)
     try a.copy(&removed, &c.removed)
-    try a.copy(&barredStudies, &c.barred_studies, &c.n_barred_studies)
-    try a.copy(&spool, &c.spool)
-    try a.copy(&compared, &c.compared, &c.n_compared)
+  }
+}
+
+public struct CheckBarredRequest: WireMessage, Equatable {
+  public var studies: [ListedStudy] = []
+
+  public init() {}
+  public init(
+    studies: [ListedStudy] = []
+  ) {
+    self.studies = studies
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckBarredRequest>) { sfmedir__v1__check_barred_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckBarredRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studies, &c.studies, &c.n_studies)
+  }
+}
+
+public struct CheckBarredReply: WireMessage, Equatable {
+  public var studies: [StoreReply] = []
+
+  public init() {}
+  public init(
+    studies: [StoreReply] = []
+  ) {
+    self.studies = studies
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckBarredReply>) { sfmedir__v1__check_barred_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckBarredReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studies, &c.studies, &c.n_studies)
+  }
+}
+
+public struct CompareStudiesRequest: WireMessage, Equatable {
+  public var studies: [ListedStudy] = []
+  public var readsContent: Bool = false
+
+  public init() {}
+  public init(
+    studies: [ListedStudy] = [], readsContent: Bool = false
+  ) {
+    self.studies = studies
+    self.readsContent = readsContent
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CompareStudiesRequest>) { sfmedir__v1__compare_studies_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CompareStudiesRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studies, &c.studies, &c.n_studies)
+    try a.copy(&readsContent, &c.reads_content)
+  }
+}
+
+public struct CompareStudiesReply: WireMessage, Equatable {
+  public var studies: [StoredStudy] = []
+
+  public init() {}
+  public init(
+    studies: [StoredStudy] = []
+  ) {
+    self.studies = studies
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CompareStudiesReply>) { sfmedir__v1__compare_studies_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CompareStudiesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studies, &c.studies, &c.n_studies)
+  }
+}
+
+public struct BucketLag: WireMessage, Equatable {
+  public var milliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    milliseconds: UInt64 = 0
+  ) {
+    self.milliseconds = milliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BucketLag>) { sfmedir__v1__bucket_lag__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__BucketLag, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&milliseconds, &c.milliseconds)
   }
 }
 
@@ -993,17 +1049,14 @@ public struct LabelRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
   public var changes: [LabelChange] = []
   public var verbatim: Bool = false
-  public var previewed: [LabelChange] = []
 
   public init() {}
   public init(
-    command: [UInt8] = [], changes: [LabelChange] = [], verbatim: Bool = false,
-    previewed: [LabelChange] = []
+    command: [UInt8] = [], changes: [LabelChange] = [], verbatim: Bool = false
   ) {
     self.command = command
     self.changes = changes
     self.verbatim = verbatim
-    self.previewed = previewed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelRequest>) { sfmedir__v1__label_request__init(c) }
@@ -1011,7 +1064,6 @@ public struct LabelRequest: WireMessage, Equatable {
     try a.copy(&command, &c.command)
     try a.copy(&changes, &c.changes, &c.n_changes)
     try a.copy(&verbatim, &c.verbatim)
-    try a.copy(&previewed, &c.previewed, &c.n_previewed)
   }
 }
 
@@ -1079,26 +1131,19 @@ public struct ChangeReply: WireMessage, Equatable {
 public struct RemoveRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
   public var targets: [SubjectTarget] = []
-  public var restores: Bool = false
-  public var imported: [KeptOut] = []
 
   public init() {}
   public init(
-    command: [UInt8] = [], targets: [SubjectTarget] = [], restores: Bool = false,
-    imported: [KeptOut] = []
+    command: [UInt8] = [], targets: [SubjectTarget] = []
   ) {
     self.command = command
     self.targets = targets
-    self.restores = restores
-    self.imported = imported
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveRequest>) { sfmedir__v1__remove_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&command, &c.command)
     try a.copy(&targets, &c.targets, &c.n_targets)
-    try a.copy(&restores, &c.restores)
-    try a.copy(&imported, &c.imported, &c.n_imported)
   }
 }
 
@@ -1256,30 +1301,16 @@ public struct GetPatientsRequest: WireMessage, Equatable {
   }
 }
 
-public struct PatientAct: WireEnum {
-  public typealias Wire = Sfmedir__V1__PatientAct
-  public var rawValue: UInt32
-  public init(rawValue: UInt32) { self.rawValue = rawValue }
-  public static let unspecified = PatientAct(rawValue: 0)
-  public static let merge = PatientAct(rawValue: 1)
-  public static let split = PatientAct(rawValue: 2)
-  public static let move = PatientAct(rawValue: 3)
-  public static let confirm = PatientAct(rawValue: 4)
-}
-
 public struct ChangePatientsRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
-  public var act: PatientAct = PatientAct(rawValue: 0)
   public var subjects: [SubjectTarget] = []
   public var into: SubjectTarget?
 
   public init() {}
   public init(
-    command: [UInt8] = [], act: PatientAct = PatientAct(rawValue: 0),
-    subjects: [SubjectTarget] = [], into: SubjectTarget? = nil
+    command: [UInt8] = [], subjects: [SubjectTarget] = [], into: SubjectTarget? = nil
   ) {
     self.command = command
-    self.act = act
     self.subjects = subjects
     self.into = into
   }
@@ -1287,7 +1318,6 @@ public struct ChangePatientsRequest: WireMessage, Equatable {
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangePatientsRequest>) { sfmedir__v1__change_patients_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ChangePatientsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&command, &c.command)
-    try a.copy(&act, &c.act)
     try a.copy(&subjects, &c.subjects, &c.n_subjects)
     try a.copy(&into, &c.into)
   }
@@ -1296,19 +1326,22 @@ public struct ChangePatientsRequest: WireMessage, Equatable {
 public struct HoldRequest: WireMessage, Equatable {
   public var targets: [SubjectTarget] = []
   public var reason: String = ""
+  public var command: [UInt8] = []
 
   public init() {}
   public init(
-    targets: [SubjectTarget] = [], reason: String = ""
+    targets: [SubjectTarget] = [], reason: String = "", command: [UInt8] = []
   ) {
     self.targets = targets
     self.reason = reason
+    self.command = command
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HoldRequest>) { sfmedir__v1__hold_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__HoldRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&targets, &c.targets, &c.n_targets)
     try a.copy(&reason, &c.reason)
+    try a.copy(&command, &c.command)
   }
 }
 
@@ -1331,93 +1364,79 @@ public struct DueQuestion: WireMessage, Equatable {
   }
 }
 
-public struct RetentionRequest: WireMessage, Equatable {
-  public enum Act: Equatable, Sendable {
-    case listRules(Empty)
-    case listHolds(Empty)
-    case setRule(RetentionRule)
-    case removeRule(String)
-    case hold(HoldRequest)
-    case release(String)
-    case due(DueQuestion)
-    case erasure(ErasureOrder)
-    case confirmedDay(UInt32)
-    case exportHolds(HoldExport)
-    case importHold(CarriedHold)
-    case importRule(RetentionRule)
-  }
-
+public struct RuleRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
-  public var act: Act?
+  public var rule: RetentionRule?
 
   public init() {}
   public init(
-    command: [UInt8] = [], act: Act? = nil
+    command: [UInt8] = [], rule: RetentionRule? = nil
   ) {
     self.command = command
-    self.act = act
+    self.rule = rule
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RetentionRequest>) { sfmedir__v1__retention_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RetentionRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RuleRequest>) { sfmedir__v1__rule_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RuleRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&command, &c.command)
-    if a.encodes {
-      switch act {
-      case .listRules(let v):
-        c.act_case.rawValue = 2
-        c.list_rules = v.wire(in: a)
-      case .listHolds(let v):
-        c.act_case.rawValue = 3
-        c.list_holds = v.wire(in: a)
-      case .setRule(let v):
-        c.act_case.rawValue = 4
-        c.set_rule = v.wire(in: a)
-      case .removeRule(let v):
-        c.act_case.rawValue = 5
-        c.remove_rule = v.wire(in: a)
-      case .hold(let v):
-        c.act_case.rawValue = 6
-        c.hold = v.wire(in: a)
-      case .release(let v):
-        c.act_case.rawValue = 7
-        c.release = v.wire(in: a)
-      case .due(let v):
-        c.act_case.rawValue = 8
-        c.due = v.wire(in: a)
-      case .erasure(let v):
-        c.act_case.rawValue = 9
-        c.erasure = v.wire(in: a)
-      case .confirmedDay(let v):
-        c.act_case.rawValue = 10
-        c.confirmed_day = v.wire(in: a)
-      case .exportHolds(let v):
-        c.act_case.rawValue = 90
-        c.export_holds = v.wire(in: a)
-      case .importHold(let v):
-        c.act_case.rawValue = 91
-        c.import_hold = v.wire(in: a)
-      case .importRule(let v):
-        c.act_case.rawValue = 92
-        c.import_rule = v.wire(in: a)
-      case nil: break
-      }
-    } else {
-      switch c.act_case.rawValue {
-      case 2: act = .listRules(try .init(wire: c.list_rules, in: a))
-      case 3: act = .listHolds(try .init(wire: c.list_holds, in: a))
-      case 4: act = .setRule(try .init(wire: c.set_rule, in: a))
-      case 5: act = .removeRule(try .init(wire: c.remove_rule, in: a))
-      case 6: act = .hold(try .init(wire: c.hold, in: a))
-      case 7: act = .release(try .init(wire: c.release, in: a))
-      case 8: act = .due(try .init(wire: c.due, in: a))
-      case 9: act = .erasure(try .init(wire: c.erasure, in: a))
-      case 10: act = .confirmedDay(.init(wire: c.confirmed_day, in: a))
-      case 90: act = .exportHolds(try .init(wire: c.export_holds, in: a))
-      case 91: act = .importHold(try .init(wire: c.import_hold, in: a))
-      case 92: act = .importRule(try .init(wire: c.import_rule, in: a))
-      default: break
-      }
-    }
+    try a.copy(&rule, &c.rule)
+  }
+}
+
+public struct EndRetentionRequest: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var name: String = ""
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], name: String = ""
+  ) {
+    self.command = command
+    self.name = name
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EndRetentionRequest>) { sfmedir__v1__end_retention_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__EndRetentionRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&name, &c.name)
+  }
+}
+
+public struct ImportHoldRequest: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var hold: CarriedHold?
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], hold: CarriedHold? = nil
+  ) {
+    self.command = command
+    self.hold = hold
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImportHoldRequest>) { sfmedir__v1__import_hold_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ImportHoldRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&hold, &c.hold)
+  }
+}
+
+public struct ConfirmDateRequest: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var day: UInt32 = 0
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], day: UInt32 = 0
+  ) {
+    self.command = command
+    self.day = day
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ConfirmDateRequest>) { sfmedir__v1__confirm_date_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ConfirmDateRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&day, &c.day)
   }
 }
 
@@ -1596,17 +1615,11 @@ public struct ListEntriesRequest: WireMessage, Equatable {
   public var removed: Bool = false
   public var target: SubjectTarget?
   public var withStoredLabels: Bool = false
-  public var onlySubjects: Bool = false
-  public var keptOut: Bool = false
-  public var longReport: Label?
-  public var waiting: Bool = false
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
-    removed: Bool = false, target: SubjectTarget? = nil, withStoredLabels: Bool = false,
-    onlySubjects: Bool = false, keptOut: Bool = false, longReport: Label? = nil,
-    waiting: Bool = false
+    removed: Bool = false, target: SubjectTarget? = nil, withStoredLabels: Bool = false
   ) {
     self.after = after
     self.limit = limit
@@ -1614,10 +1627,6 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     self.removed = removed
     self.target = target
     self.withStoredLabels = withStoredLabels
-    self.onlySubjects = onlySubjects
-    self.keptOut = keptOut
-    self.longReport = longReport
-    self.waiting = waiting
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesRequest>) { sfmedir__v1__list_entries_request__init(c) }
@@ -1628,10 +1637,6 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     try a.copy(&removed, &c.removed)
     try a.copy(&target, &c.target)
     try a.copy(&withStoredLabels, &c.with_stored_labels)
-    try a.copy(&onlySubjects, &c.only_subjects)
-    try a.copy(&keptOut, &c.kept_out)
-    try a.copy(&longReport, &c.long_report)
-    try a.copy(&waiting, &c.waiting)
   }
 }
 
@@ -1713,42 +1718,127 @@ public struct FileEntry: WireMessage, Equatable {
 public struct ListEntriesReply: WireMessage, Equatable {
   public var files: [FileEntry] = []
   public var more: Bool = false
-  public var subjectIDs: [[UInt8]] = []
-  public var erasedPatients: [ErasedPatient] = []
-  public var keptOut: [KeptOut] = []
-  public var keptOutAfter: [UInt8] = []
-  public var reportText: String = ""
-  public var waiting: [WaitingReport] = []
-  public var waitingAfter: [UInt8] = []
 
   public init() {}
   public init(
-    files: [FileEntry] = [], more: Bool = false, subjectIDs: [[UInt8]] = [],
-    erasedPatients: [ErasedPatient] = [], keptOut: [KeptOut] = [], keptOutAfter: [UInt8] = [],
-    reportText: String = "", waiting: [WaitingReport] = [], waitingAfter: [UInt8] = []
+    files: [FileEntry] = [], more: Bool = false
   ) {
     self.files = files
     self.more = more
-    self.subjectIDs = subjectIDs
-    self.erasedPatients = erasedPatients
-    self.keptOut = keptOut
-    self.keptOutAfter = keptOutAfter
-    self.reportText = reportText
-    self.waiting = waiting
-    self.waitingAfter = waitingAfter
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesReply>) { sfmedir__v1__list_entries_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListEntriesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&files, &c.files, &c.n_files)
     try a.copy(&more, &c.more)
+  }
+}
+
+public struct ErasureSubjects: WireMessage, Equatable {
+  public var subjectIDs: [[UInt8]] = []
+  public var erasedPatients: [ErasedPatient] = []
+
+  public init() {}
+  public init(
+    subjectIDs: [[UInt8]] = [], erasedPatients: [ErasedPatient] = []
+  ) {
+    self.subjectIDs = subjectIDs
+    self.erasedPatients = erasedPatients
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureSubjects>) { sfmedir__v1__erasure_subjects__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ErasureSubjects, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&subjectIDs, &c.subject_ids, &c.n_subject_ids)
     try a.copy(&erasedPatients, &c.erased_patients, &c.n_erased_patients)
-    try a.copy(&keptOut, &c.kept_out, &c.n_kept_out)
-    try a.copy(&keptOutAfter, &c.kept_out_after)
-    try a.copy(&reportText, &c.report_text)
-    try a.copy(&waiting, &c.waiting, &c.n_waiting)
-    try a.copy(&waitingAfter, &c.waiting_after)
+  }
+}
+
+public struct ReportText: WireMessage, Equatable {
+  public var text: String = ""
+
+  public init() {}
+  public init(
+    text: String = ""
+  ) {
+    self.text = text
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportText>) { sfmedir__v1__report_text__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReportText, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&text, &c.text)
+  }
+}
+
+public struct PageRequest: WireMessage, Equatable {
+  public var after: [UInt8] = []
+
+  public init() {}
+  public init(
+    after: [UInt8] = []
+  ) {
+    self.after = after
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PageRequest>) { sfmedir__v1__page_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PageRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&after, &c.after)
+  }
+}
+
+public struct WaitingReportPage: WireMessage, Equatable {
+  public var reports: [WaitingReport] = []
+  public var next: [UInt8] = []
+
+  public init() {}
+  public init(
+    reports: [WaitingReport] = [], next: [UInt8] = []
+  ) {
+    self.reports = reports
+    self.next = next
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WaitingReportPage>) { sfmedir__v1__waiting_report_page__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__WaitingReportPage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reports, &c.reports, &c.n_reports)
+    try a.copy(&next, &c.next)
+  }
+}
+
+public struct KeptOutPage: WireMessage, Equatable {
+  public var parts: [KeptOut] = []
+  public var next: [UInt8] = []
+
+  public init() {}
+  public init(
+    parts: [KeptOut] = [], next: [UInt8] = []
+  ) {
+    self.parts = parts
+    self.next = next
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeptOutPage>) { sfmedir__v1__kept_out_page__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeptOutPage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&parts, &c.parts, &c.n_parts)
+    try a.copy(&next, &c.next)
+  }
+}
+
+public struct KeptOutImport: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var parts: [KeptOut] = []
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], parts: [KeptOut] = []
+  ) {
+    self.command = command
+    self.parts = parts
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeptOutImport>) { sfmedir__v1__kept_out_import__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeptOutImport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&parts, &c.parts, &c.n_parts)
   }
 }
 
@@ -1943,48 +2033,6 @@ public struct EncoderStatus: WireMessage, Equatable {
     try a.copy(&name, &c.name)
     try a.copy(&version, &c.version)
     try a.copy(&modalities, &c.modalities, &c.n_modalities)
-  }
-}
-
-public struct TrainingQuestion: WireMessage, Equatable {
-  public enum Subject: Equatable, Sendable {
-    case exclusions(ExclusionQuestion)
-    case head(HeadQuestion)
-    case record(TrainingRecord)
-  }
-
-  public var subject: Subject?
-
-  public init() {}
-  public init(
-    subject: Subject? = nil
-  ) {
-    self.subject = subject
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TrainingQuestion>) { sfmedir__v1__training_question__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__TrainingQuestion, _ a: borrowing Arena) throws(WireError) {
-    if a.encodes {
-      switch subject {
-      case .exclusions(let v):
-        c.subject_case.rawValue = 1
-        c.exclusions = v.wire(in: a)
-      case .head(let v):
-        c.subject_case.rawValue = 2
-        c.head = v.wire(in: a)
-      case .record(let v):
-        c.subject_case.rawValue = 14
-        c.record = v.wire(in: a)
-      case nil: break
-      }
-    } else {
-      switch c.subject_case.rawValue {
-      case 1: subject = .exclusions(try .init(wire: c.exclusions, in: a))
-      case 2: subject = .head(try .init(wire: c.head, in: a))
-      case 14: subject = .record(try .init(wire: c.record, in: a))
-      default: break
-      }
-    }
   }
 }
 
@@ -2198,36 +2246,102 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/CheckFiles", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let checkInstances = Method<CheckInstancesRequest, CheckInstancesReply>(
     "sfmedir.v1.ImageOwner/CheckInstances", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let checkBarred = Method<CheckBarredRequest, CheckBarredReply>(
+    "sfmedir.v1.ImageOwner/CheckBarred", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let compareStudies = Method<CompareStudiesRequest, CompareStudiesReply>(
+    "sfmedir.v1.ImageOwner/CompareStudies", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let checkSpool = Method<SpoolQuestion, SpoolAnswer>(
+    "sfmedir.v1.ImageOwner/CheckSpool", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let getBucketLag = Method<Empty, BucketLag>(
+    "sfmedir.v1.ImageOwner/GetBucketLag", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let remove = Method<RemoveRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/Remove", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let restore = Method<RemoveRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/Restore", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let exportKeptOut = Method<PageRequest, KeptOutPage>(
+    "sfmedir.v1.ImageOwner/ExportKeptOut", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let importKeptOut = Method<KeptOutImport, ChangeReply>(
+    "sfmedir.v1.ImageOwner/ImportKeptOut", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let findErasureSubjects = Method<SubjectTarget, ErasureSubjects>(
+    "sfmedir.v1.ImageOwner/FindErasureSubjects", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let move = Method<MoveRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/Move", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let checkPixels = Method<CheckPixelsRequest, CheckPixelsReply>(
     "sfmedir.v1.ImageOwner/CheckPixels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let getPixelStatus = Method<Empty, PixelStatus>(
+    "sfmedir.v1.ImageOwner/GetPixelStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let withhold = Method<WithholdRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/Withhold", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listObjections = Method<Empty, Objections>(
     "sfmedir.v1.ImageOwner/ListObjections", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let getPatients = Method<GetPatientsRequest, PatientReport>(
     "sfmedir.v1.ImageOwner/GetPatients", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
-  public static let changePatients = Method<ChangePatientsRequest, ChangeReply>(
-    "sfmedir.v1.ImageOwner/ChangePatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let review = Method<ReviewRequest, ReviewReply>(
-    "sfmedir.v1.ImageOwner/Review", clientStreams: false, serverStreams: true, idempotency: .idempotent)
-  public static let retention = Method<RetentionRequest, RetentionReply>(
-    "sfmedir.v1.ImageOwner/Retention", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let mergePatients = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/MergePatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let splitPatient = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/SplitPatient", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let moveStudies = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/MoveStudies", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let confirmPatients = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/ConfirmPatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let listReviewGroups = Method<ReviewLimit, ReviewReply>(
+    "sfmedir.v1.ImageOwner/ListReviewGroups", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let listReviewPictures = Method<ReviewSelection, ReviewReply>(
+    "sfmedir.v1.ImageOwner/ListReviewPictures", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let listReviewEvents = Method<ReviewLimit, ReviewReply>(
+    "sfmedir.v1.ImageOwner/ListReviewEvents", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let decideReview = Method<ReviewRequest, ReviewReply>(
+    "sfmedir.v1.ImageOwner/DecideReview", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let listRules = Method<Empty, RetentionReply>(
+    "sfmedir.v1.ImageOwner/ListRules", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let setRule = Method<RuleRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/SetRule", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let removeRule = Method<EndRetentionRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/RemoveRule", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let importRule = Method<RuleRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/ImportRule", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let listDue = Method<DueQuestion, RetentionReply>(
+    "sfmedir.v1.ImageOwner/ListDue", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let confirmDate = Method<ConfirmDateRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/ConfirmDate", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let listHolds = Method<Empty, RetentionReply>(
+    "sfmedir.v1.ImageOwner/ListHolds", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let findHolds = Method<ErasureOrder, RetentionReply>(
+    "sfmedir.v1.ImageOwner/FindHolds", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let placeHolds = Method<HoldRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/PlaceHolds", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let releaseHold = Method<EndRetentionRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/ReleaseHold", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let exportHolds = Method<HoldExport, RetentionReply>(
+    "sfmedir.v1.ImageOwner/ExportHolds", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let importHold = Method<ImportHoldRequest, RetentionReply>(
+    "sfmedir.v1.ImageOwner/ImportHold", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let setLabels = Method<LabelRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/SetLabels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let previewLabels = Method<LabelRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/PreviewLabels", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let readReport = Method<Label, ReportText>(
+    "sfmedir.v1.ImageOwner/ReadReport", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let listWaitingReports = Method<PageRequest, WaitingReportPage>(
+    "sfmedir.v1.ImageOwner/ListWaitingReports", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let history = Method<ChangeSelection, HistoryReply>(
     "sfmedir.v1.ImageOwner/History", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let planUndo = Method<ChangeSelection, HistoryReply>(
+    "sfmedir.v1.ImageOwner/PlanUndo", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let undo = Method<UndoRequest, HistoryReply>(
     "sfmedir.v1.ImageOwner/Undo", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let listEntries = Method<ListEntriesRequest, ListEntriesReply>(
     "sfmedir.v1.ImageOwner/ListEntries", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let completeID = Method<CompletionRequest, CompletionReply>(
     "sfmedir.v1.ImageOwner/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let supportTraining = Method<TrainingQuestion, TrainingAnswer>(
-    "sfmedir.v1.ImageOwner/SupportTraining", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
+  public static let checkUploads = Method<Empty, TrainingAnswer>(
+    "sfmedir.v1.ImageOwner/CheckUploads", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let checkExclusions = Method<ExclusionQuestion, TrainingAnswer>(
+    "sfmedir.v1.ImageOwner/CheckExclusions", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let recordTraining = Method<TrainingRecord, TrainingAnswer>(
+    "sfmedir.v1.ImageOwner/RecordTraining", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let contributeToHead = Method<HeadQuestion, TrainingAnswer>(
+    "sfmedir.v1.ImageOwner/ContributeToHead", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let ownerStatus = Method<Empty, NodeStatusReply>(
     "sfmedir.v1.ImageOwner/OwnerStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

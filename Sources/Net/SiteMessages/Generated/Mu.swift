@@ -113,10 +113,6 @@ public struct AttributeCoverage: WireMessage, Equatable {
 }
 
 public struct SeriesFilter: WireMessage, Equatable {
-  public var modalities: [String] = []
-  public var planes: [String] = []
-  public var bodyParts: [String] = []
-  public var sexes: [String] = []
   public var sites: [String] = []
   public var collections: [String] = []
   public var patients: [String] = []
@@ -136,17 +132,12 @@ public struct SeriesFilter: WireMessage, Equatable {
 
   public init() {}
   public init(
-    modalities: [String] = [], planes: [String] = [], bodyParts: [String] = [],
-    sexes: [String] = [], sites: [String] = [], collections: [String] = [], patients: [String] = [],
-    names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil, since: UInt32 = 0,
-    until: UInt32 = 0, text: String = "", consented: Bool = false, searchable: Bool = false,
-    fragments: [String] = [], ids: [[UInt8]] = [], find: String = "",
-    attributes: [AttributeCondition] = [], verdicts: [String] = []
+    sites: [String] = [], collections: [String] = [], patients: [String] = [], names: [String] = [],
+    labels: [Label] = [], ages: AgeRange? = nil, since: UInt32 = 0, until: UInt32 = 0,
+    text: String = "", consented: Bool = false, searchable: Bool = false, fragments: [String] = [],
+    ids: [[UInt8]] = [], find: String = "", attributes: [AttributeCondition] = [],
+    verdicts: [String] = []
   ) {
-    self.modalities = modalities
-    self.planes = planes
-    self.bodyParts = bodyParts
-    self.sexes = sexes
     self.sites = sites
     self.collections = collections
     self.patients = patients
@@ -167,10 +158,6 @@ public struct SeriesFilter: WireMessage, Equatable {
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SeriesFilter, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&modalities, &c.modalities, &c.n_modalities)
-    try a.copy(&planes, &c.planes, &c.n_planes)
-    try a.copy(&bodyParts, &c.body_parts, &c.n_body_parts)
-    try a.copy(&sexes, &c.sexes, &c.n_sexes)
     try a.copy(&sites, &c.sites, &c.n_sites)
     try a.copy(&collections, &c.collections, &c.n_collections)
     try a.copy(&patients, &c.patients, &c.n_patients)
@@ -375,49 +362,37 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var limit: UInt32 = 0
   public var withFiles: Bool = false
   public var maximumAgeMilliseconds: UInt64 = 0
-  public var after: UInt64 = 0
   public var withCounts: Bool = false
   public var ids: [[UInt8]] = []
   public var recent: Bool = false
   public var withFeatures: Bool = false
-  public var pseudonymised: Bool = false
   public var purpose: Purpose = Purpose(rawValue: 0)
   public var withOmissions: Bool = false
   public var withStudies: Bool = false
   public var cursor: [UInt8] = []
   public var withApart: Bool = false
-  public var withPriors: Bool = false
-  public var levelsAgainst: [UInt8] = []
-  public var quality: QualityRequest?
 
   public init() {}
   public init(
     filter: SeriesFilter? = nil, limit: UInt32 = 0, withFiles: Bool = false,
-    maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
-    ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
-    pseudonymised: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
+    maximumAgeMilliseconds: UInt64 = 0, withCounts: Bool = false, ids: [[UInt8]] = [],
+    recent: Bool = false, withFeatures: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
     withOmissions: Bool = false, withStudies: Bool = false, cursor: [UInt8] = [],
-    withApart: Bool = false, withPriors: Bool = false, levelsAgainst: [UInt8] = [],
-    quality: QualityRequest? = nil
+    withApart: Bool = false
   ) {
     self.filter = filter
     self.limit = limit
     self.withFiles = withFiles
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
-    self.after = after
     self.withCounts = withCounts
     self.ids = ids
     self.recent = recent
     self.withFeatures = withFeatures
-    self.pseudonymised = pseudonymised
     self.purpose = purpose
     self.withOmissions = withOmissions
     self.withStudies = withStudies
     self.cursor = cursor
     self.withApart = withApart
-    self.withPriors = withPriors
-    self.levelsAgainst = levelsAgainst
-    self.quality = quality
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -426,39 +401,60 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&limit, &c.limit)
     try a.copy(&withFiles, &c.with_files)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
-    try a.copy(&after, &c.after)
     try a.copy(&withCounts, &c.with_counts)
     try a.copy(&ids, &c.ids, &c.n_ids)
     try a.copy(&recent, &c.recent)
     try a.copy(&withFeatures, &c.with_features)
-    try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&purpose, &c.purpose)
     try a.copy(&withOmissions, &c.with_omissions)
     try a.copy(&withStudies, &c.with_studies)
     try a.copy(&cursor, &c.cursor)
     try a.copy(&withApart, &c.with_apart)
-    try a.copy(&withPriors, &c.with_priors)
+  }
+}
+
+public struct ListPriorsRequest: WireMessage, Equatable {
+  public var listing: ListSeriesRequest?
+  public var levelsAgainst: [UInt8] = []
+
+  public init() {}
+  public init(
+    listing: ListSeriesRequest? = nil, levelsAgainst: [UInt8] = []
+  ) {
+    self.listing = listing
+    self.levelsAgainst = levelsAgainst
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListPriorsRequest>) { sfmedir__v1__list_priors_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListPriorsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&listing, &c.listing)
     try a.copy(&levelsAgainst, &c.levels_against)
-    try a.copy(&quality, &c.quality)
   }
 }
 
 public struct QualityRequest: WireMessage, Equatable {
   public var key: String = ""
   public var ids: [[UInt8]] = []
+  public var filter: SeriesFilter?
+  public var purpose: Purpose = Purpose(rawValue: 0)
 
   public init() {}
   public init(
-    key: String = "", ids: [[UInt8]] = []
+    key: String = "", ids: [[UInt8]] = [], filter: SeriesFilter? = nil,
+    purpose: Purpose = Purpose(rawValue: 0)
   ) {
     self.key = key
     self.ids = ids
+    self.filter = filter
+    self.purpose = purpose
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QualityRequest>) { sfmedir__v1__quality_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__QualityRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&key, &c.key)
     try a.copy(&ids, &c.ids, &c.n_ids)
+    try a.copy(&filter, &c.filter)
+    try a.copy(&purpose, &c.purpose)
   }
 }
 
@@ -616,7 +612,6 @@ public struct ListedItem: WireMessage, Equatable {
 
 public struct ListSeriesReply: WireMessage, Equatable {
   public var items: [ListedItem] = []
-  public var next: UInt64 = 0
   public var counts: FilterCounts?
   public var listed: SubjectCounts?
   public var asOfMilliseconds: UInt64 = 0
@@ -632,14 +627,13 @@ public struct ListSeriesReply: WireMessage, Equatable {
 
   public init() {}
   public init(
-    items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
-    listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0,
-    omissions: [Omission] = [], studies: [SeriesEntry] = [], nextCursor: [UInt8] = [],
-    coverage: AttributeCoverage? = nil, apart: [ApartSeries] = [], apartCounts: ApartCounts? = nil,
-    quality: [QualityRow] = [], qualitySummary: QualitySummary? = nil
+    items: [ListedItem] = [], counts: FilterCounts? = nil, listed: SubjectCounts? = nil,
+    asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0, omissions: [Omission] = [],
+    studies: [SeriesEntry] = [], nextCursor: [UInt8] = [], coverage: AttributeCoverage? = nil,
+    apart: [ApartSeries] = [], apartCounts: ApartCounts? = nil, quality: [QualityRow] = [],
+    qualitySummary: QualitySummary? = nil
   ) {
     self.items = items
-    self.next = next
     self.counts = counts
     self.listed = listed
     self.asOfMilliseconds = asOfMilliseconds
@@ -657,7 +651,6 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListSeriesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&items, &c.items, &c.n_items)
-    try a.copy(&next, &c.next)
     try a.copy(&counts, &c.counts)
     try a.copy(&listed, &c.listed)
     try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
@@ -1045,22 +1038,20 @@ public struct GetFileRequest: WireMessage, Equatable {
   public var furtherIDs: [[UInt8]] = []
   public var uncompressed: Bool = false
   public var recent: Bool = false
-  public var pseudonymised: Bool = false
   public var purpose: Purpose = Purpose(rawValue: 0)
   public var frozen: Bool = false
 
   public init() {}
   public init(
     fileID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
-    uncompressed: Bool = false, recent: Bool = false, pseudonymised: Bool = false,
-    purpose: Purpose = Purpose(rawValue: 0), frozen: Bool = false
+    uncompressed: Bool = false, recent: Bool = false, purpose: Purpose = Purpose(rawValue: 0),
+    frozen: Bool = false
   ) {
     self.fileID = fileID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.furtherIDs = furtherIDs
     self.uncompressed = uncompressed
     self.recent = recent
-    self.pseudonymised = pseudonymised
     self.purpose = purpose
     self.frozen = frozen
   }
@@ -1072,7 +1063,6 @@ public struct GetFileRequest: WireMessage, Equatable {
     try a.copy(&furtherIDs, &c.further_ids, &c.n_further_ids)
     try a.copy(&uncompressed, &c.uncompressed)
     try a.copy(&recent, &c.recent)
-    try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&purpose, &c.purpose)
     try a.copy(&frozen, &c.frozen)
   }
@@ -1303,13 +1293,12 @@ public struct FrameReply: WireMessage, Equatable {
   public var frameNumber: UInt32 = 0
   public var frames: UInt32 = 0
   public var display: FrameDisplay?
-  public var isForResearch: Bool = false
 
   public init() {}
   public init(
     sizeBytes: UInt64 = 0, width: UInt32 = 0, height: UInt32 = 0, channels: UInt32 = 0,
     bits: UInt32 = 0, displayWidth: UInt32 = 0, displayHeight: UInt32 = 0, frameNumber: UInt32 = 0,
-    frames: UInt32 = 0, display: FrameDisplay? = nil, isForResearch: Bool = false
+    frames: UInt32 = 0, display: FrameDisplay? = nil
   ) {
     self.sizeBytes = sizeBytes
     self.width = width
@@ -1321,7 +1310,6 @@ public struct FrameReply: WireMessage, Equatable {
     self.frameNumber = frameNumber
     self.frames = frames
     self.display = display
-    self.isForResearch = isForResearch
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameReply>) { sfmedir__v1__frame_reply__init(c) }
@@ -1336,7 +1324,6 @@ public struct FrameReply: WireMessage, Equatable {
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&frames, &c.frames)
     try a.copy(&display, &c.display)
-    try a.copy(&isForResearch, &c.is_for_research)
   }
 }
 
@@ -1438,20 +1425,17 @@ public struct CaseList: WireMessage, Equatable {
 
 public struct GetListsRequest: WireMessage, Equatable {
   public var listID: [UInt8] = []
-  public var ofSite: Bool = false
 
   public init() {}
   public init(
-    listID: [UInt8] = [], ofSite: Bool = false
+    listID: [UInt8] = []
   ) {
     self.listID = listID
-    self.ofSite = ofSite
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetListsRequest>) { sfmedir__v1__get_lists_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetListsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&listID, &c.list_id)
-    try a.copy(&ofSite, &c.of_site)
   }
 }
 
@@ -1497,53 +1481,38 @@ public struct ChangeListRequest: WireMessage, Equatable {
   }
 }
 
-public struct DatasetsRequest: WireMessage, Equatable {
-  public enum Action: Equatable, Sendable {
-    case list(DatasetListing)
-    case read(DatasetReading)
-    case freeze(DatasetPlan)
-    case discard(String)
-  }
-
-  public var action: Action?
+public struct FreezeDatasetRequest: WireMessage, Equatable {
+  public var plan: DatasetPlan?
   public var filter: SeriesFilter?
 
   public init() {}
   public init(
-    action: Action? = nil, filter: SeriesFilter? = nil
+    plan: DatasetPlan? = nil, filter: SeriesFilter? = nil
   ) {
-    self.action = action
+    self.plan = plan
     self.filter = filter
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DatasetsRequest>) { sfmedir__v1__datasets_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__DatasetsRequest, _ a: borrowing Arena) throws(WireError) {
-    if a.encodes {
-      switch action {
-      case .list(let v):
-        c.action_case.rawValue = 1
-        c.list = v.wire(in: a)
-      case .read(let v):
-        c.action_case.rawValue = 2
-        c.read = v.wire(in: a)
-      case .freeze(let v):
-        c.action_case.rawValue = 3
-        c.freeze = v.wire(in: a)
-      case .discard(let v):
-        c.action_case.rawValue = 4
-        c.discard = v.wire(in: a)
-      case nil: break
-      }
-    } else {
-      switch c.action_case.rawValue {
-      case 1: action = .list(try .init(wire: c.list, in: a))
-      case 2: action = .read(try .init(wire: c.read, in: a))
-      case 3: action = .freeze(try .init(wire: c.freeze, in: a))
-      case 4: action = .discard(try .init(wire: c.discard, in: a))
-      default: break
-      }
-    }
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FreezeDatasetRequest>) { sfmedir__v1__freeze_dataset_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FreezeDatasetRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&plan, &c.plan)
     try a.copy(&filter, &c.filter)
+  }
+}
+
+public struct DeleteDatasetRequest: WireMessage, Equatable {
+  public var reference: String = ""
+
+  public init() {}
+  public init(
+    reference: String = ""
+  ) {
+    self.reference = reference
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteDatasetRequest>) { sfmedir__v1__delete_dataset_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteDatasetRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reference, &c.reference)
   }
 }
 
@@ -1618,10 +1587,22 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/GetLists", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let changeList = Method<ChangeListRequest, CaseList>(
     "sfmedir.v1.ImageUser/ChangeList", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let findings = Method<FindingsRequest, FindingsReply>(
-    "sfmedir.v1.ImageUser/Findings", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let datasets = Method<DatasetsRequest, DatasetsReply>(
-    "sfmedir.v1.ImageUser/Datasets", clientStreams: true, serverStreams: true, idempotency: .idempotent)
+  public static let exportLists = Method<Empty, CaseList>(
+    "sfmedir.v1.ImageUser/ExportLists", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let importList = Method<ChangeListRequest, CaseList>(
+    "sfmedir.v1.ImageUser/ImportList", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let listFindings = Method<Empty, FindingsReply>(
+    "sfmedir.v1.ImageUser/ListFindings", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let changeFinding = Method<FindingsRequest, FindingsReply>(
+    "sfmedir.v1.ImageUser/ChangeFinding", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let listDatasets = Method<DatasetListing, DatasetsReply>(
+    "sfmedir.v1.ImageUser/ListDatasets", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let readDataset = Method<DatasetReading, DatasetsReply>(
+    "sfmedir.v1.ImageUser/ReadDataset", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let freezeDataset = Method<FreezeDatasetRequest, DatasetsReply>(
+    "sfmedir.v1.ImageUser/FreezeDataset", clientStreams: true, serverStreams: true, idempotency: .idempotent)
+  public static let deleteDataset = Method<DeleteDatasetRequest, DatasetsReply>(
+    "sfmedir.v1.ImageUser/DeleteDataset", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let similar = Method<SimilarHeader, SimilarHeader>(
     "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let queryImages = Method<QueryImagesHeader, QueryReply>(
@@ -1634,6 +1615,10 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/GetPixels", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listSeries = Method<ListSeriesRequest, ListSeriesReply>(
     "sfmedir.v1.ImageUser/ListSeries", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let listPriors = Method<ListPriorsRequest, ListSeriesReply>(
+    "sfmedir.v1.ImageUser/ListPriors", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let reviewQuality = Method<QualityRequest, ListSeriesReply>(
+    "sfmedir.v1.ImageUser/ReviewQuality", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let completeID = Method<CompletionRequest, CompletionReply>(
     "sfmedir.v1.ImageUser/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let siteHealth = Method<Empty, SiteHealthReply>(

@@ -381,52 +381,37 @@ public struct ReviewChange: WireMessage, Equatable {
   }
 }
 
-public struct ReviewRequest: WireMessage, Equatable {
-  public enum Question: Equatable, Sendable {
-    case overview(UInt32)
-    case pictures(ReviewSelection)
-    case history(UInt32)
-    case change(ReviewChange)
+public struct ReviewLimit: WireMessage, Equatable {
+  public var limit: UInt32 = 0
+
+  public init() {}
+  public init(
+    limit: UInt32 = 0
+  ) {
+    self.limit = limit
   }
 
-  public var question: Question?
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReviewLimit>) { sfmedir__v1__review_limit__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReviewLimit, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&limit, &c.limit)
+  }
+}
+
+public struct ReviewRequest: WireMessage, Equatable {
+  public var change: ReviewChange?
   public var command: [UInt8] = []
 
   public init() {}
   public init(
-    question: Question? = nil, command: [UInt8] = []
+    change: ReviewChange? = nil, command: [UInt8] = []
   ) {
-    self.question = question
+    self.change = change
     self.command = command
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReviewRequest>) { sfmedir__v1__review_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ReviewRequest, _ a: borrowing Arena) throws(WireError) {
-    if a.encodes {
-      switch question {
-      case .overview(let v):
-        c.question_case.rawValue = 1
-        c.overview = v.wire(in: a)
-      case .pictures(let v):
-        c.question_case.rawValue = 2
-        c.pictures = v.wire(in: a)
-      case .history(let v):
-        c.question_case.rawValue = 3
-        c.history = v.wire(in: a)
-      case .change(let v):
-        c.question_case.rawValue = 4
-        c.change = v.wire(in: a)
-      case nil: break
-      }
-    } else {
-      switch c.question_case.rawValue {
-      case 1: question = .overview(.init(wire: c.overview, in: a))
-      case 2: question = .pictures(try .init(wire: c.pictures, in: a))
-      case 3: question = .history(.init(wire: c.history, in: a))
-      case 4: question = .change(try .init(wire: c.change, in: a))
-      default: break
-      }
-    }
+    try a.copy(&change, &c.change)
     try a.copy(&command, &c.command)
   }
 }

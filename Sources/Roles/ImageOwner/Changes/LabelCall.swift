@@ -11,14 +11,12 @@ struct LabelCall {
   private let isPreview: Bool
   private let draft: Draft
 
-  static func answer(_ request: LabelRequest, at owner: ImageOwner, _ context: CallContext)
+  static func answer(_ request: LabelRequest, isPreview: Bool, at owner: ImageOwner, _ context: CallContext)
     async throws -> ChangeReply
   {
-    let isPreview = !request.previewed.isEmpty
-    let changes = request.changes + request.previewed
-    guard !isPreview || request.changes.isEmpty,
-      changes.allSatisfy({ $0.otherNames.count <= LabelTable.maximumOtherNames })
-    else { throw RPCError(.invalidArgument, "a request has too many names, or a partial preview") }
+    let changes = request.changes
+    guard changes.allSatisfy({ $0.otherNames.count <= LabelTable.maximumOtherNames })
+    else { throw RPCError(.invalidArgument, "a request has too many names") }
     for change in changes {
       // An export has the value of a withdrawal as it was stored.
       try change.labels.filter { !request.verbatim || $0.key != Label.withdrawn }.checkAsChange()

@@ -11,27 +11,23 @@ struct Removal {
   private let command: CommandID
   private var reached: [[UInt8]] = []
 
-  static func answer(_ request: RemoveRequest, at owner: ImageOwner, _ context: CallContext)
+  static func answer(_ request: RemoveRequest, restores: Bool, at owner: ImageOwner, _ context: CallContext)
     async throws -> ChangeReply
   {
-    guard request.imported.isEmpty else {
-      return try await KeptOutTransfer(at: owner, context)
-        .store(request.imported, as: CommandID(request.command))
-    }
     let committer = Committer(
-      request.restores ? .restore : .remove, id: CommandID(request.command), at: owner, context)
+      restores ? .restore : .remove, id: CommandID(request.command), at: owner, context)
     var reached: [[UInt8]] = []
-    defer { context.audit(files: reached, detail: request.restores ? "restored" : "") }
+    defer { context.audit(files: reached) }
     return try await committer.run { draft in
       var removal = Removal(draft: draft, command: committer.command.id)
       defer { reached = removal.reached }
-      return try await removal.plan(request)
+      return try await removal.plan(request, restores: restores)
     }
   }
 
-  private mutating func plan(_ request: RemoveRequest) async throws -> [TargetOutcome] {
+  private mutating func plan(_ request: RemoveRequest, restores: Bool) async throws -> [TargetOutcome] {
     var resolutions = try await TargetResolver(draft).resolve(request.targets, .everything)
-    if request.restores {
+    if restores {
       let removed = resolutions.flatMap { (try? $0.get()) ?? [] }.flatMap(lastRemoval)
       try await draft.load(removed.map(\.file.instanceToken), .samples)
     } else {
@@ -40,14 +36,14 @@ struct Removal {
     }
     let outcomes = resolutions.map { resolution in
       TargetOutcome(resolution) { subjects, outcome in
-        let files = try request.restores ? restore(subjects, &outcome) : remove(subjects)
+        let files = try restores ? restore(subjects, &outcome) : remove(subjects)
         reached += files.map(\.file.fileID)
         outcome.counts = SubjectCounts(of: files)
         // A retry after a lost answer finds the changes of its own command, and reports them too.
         outcome.changed = !files.isEmpty || subjects.contains(where: isDone)
       }
     }
-    let targets = request.restores ? [] : resolutions.flatMap { (try? $0.get()) ?? [] }
+    let targets = restores ? [] : resolutions.flatMap { (try? $0.get()) ?? [] }
     try await TombstoneLedger(draft).record(of: targets)
     return outcomes
   }

@@ -170,7 +170,7 @@ struct WaitingReports: Sendable {
 
   /// Lists a page of the waiting reports.
   static func list(after: [UInt8], at owner: ImageOwner, _ context: CallContext) async throws
-    -> ListEntriesReply
+    -> WaitingReportPage
   {
     let page = try await page(after: after, at: owner, context)
     let draft = try Draft(at: owner, context)
@@ -182,7 +182,7 @@ struct WaitingReports: Sendable {
         receivedAtMilliseconds: $0.receivedAt.milliseconds,
         expiresAtMilliseconds: $0.expiresAt.milliseconds)
     }
-    return ListEntriesReply(waiting: reports, waitingAfter: page.next)
+    return WaitingReportPage(reports: reports, next: page.next)
   }
 
   private static func page(after: [UInt8], at owner: ImageOwner, _ context: CallContext)

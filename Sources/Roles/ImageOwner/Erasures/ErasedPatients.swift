@@ -105,3 +105,17 @@ struct ErasedPatients {
     try await draft.attributes(in: object)?.string(.issuer) ?? ""
   }
 }
+
+extension ErasedPatients {
+  /// Answers `FindErasureSubjects`.
+  func subjects(of target: SubjectTarget) async throws -> ErasureSubjects {
+    if draft.context.caller?.roles.contains(.uploader) == false {
+      // An officer must not learn the ids that belong to a name.
+      guard case .id(let id) = target.name, target == SubjectTarget(name: .id(id)),
+        Subject(id) != nil
+      else { throw RPCError(.permissionDenied, "this needs the role uploader") }
+    }
+    let ids = try await TargetResolver(draft).erasedIDs(of: target)
+    return ErasureSubjects(subjectIDs: ids, erasedPatients: try await describe(ids, of: target))
+  }
+}

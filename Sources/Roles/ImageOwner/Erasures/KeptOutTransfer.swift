@@ -12,52 +12,44 @@ struct KeptOutTransfer {
   /// The parts of the listing. The raw value is the first byte of a position.
   private enum Stage: UInt8 { case erased, objections, tombstones, imported }
 
-  private let owner: ImageOwner
-  private let context: CallContext
+  let owner: ImageOwner
+  let context: CallContext
 
   private static let pageBytes = 512 << 10
   /// The most former clusters. Each adds names to the lookups of every upload.
   private static let maximumKeys = 16
 
-  init(at owner: ImageOwner, _ context: CallContext) throws(RPCError) {
-    guard context.caller?.roles.contains(.admin) != false, !context.hasRemovalBudget else {
-      throw RPCError(.permissionDenied, "erasures move only with an admin at the command line")
-    }
-    self.owner = owner
-    self.context = context
-  }
-
   // MARK: Export
 
   /// Returns the page after a position, which is empty for the first one.
-  func page(after position: [UInt8]) async throws -> ListEntriesReply {
+  func page(after position: [UInt8]) async throws -> KeptOutPage {
     guard let stage = Stage(rawValue: position.first ?? 0) else {
       throw RPCError(.invalidArgument, "the position is invalid")
     }
     context.audit(detail: "listed erasures and tombstones, with the key of the ids")
     let id = Array(position.dropFirst())
     let key = try owner.naming.idKey
-    var reply = ListEntriesReply()
+    var reply = KeptOutPage()
     var last: [UInt8]?
     switch stage {
     case .erased:
       let names = try await owner.rows.collect(
         MasterCloudMethods.readRows, ReadRowsRequest(id: id, erased: true), context
       ).flatMap(\.erasedNames)
-      reply.keptOut = [KeptOut(key: key, erased: names)]
+      reply.parts = [KeptOut(key: key, erased: names)]
       last = names.last?.name
     case .objections:
-      reply.keptOut = [KeptOut(key: key, objections: try await objectionsOfErased())]
+      reply.parts = [KeptOut(key: key, objections: try await objectionsOfErased())]
     case .tombstones: last = try await add(Tombstones.rowType, after: id, to: &reply)
     case .imported: last = try await add(KeptOut.rowType, after: id, to: &reply)
     }
-    reply.more = last != nil || stage != .imported
-    reply.keptOutAfter = last.map { [stage.rawValue] + $0 } ?? [stage.rawValue + 1]
+    let following = stage == .imported ? [] : [stage.rawValue + 1]
+    reply.next = last.map { [stage.rawValue] + $0 } ?? following
     return reply
   }
 
   /// Adds the next rows of a type. Returns the id of the last one, or nil if none was left.
-  private func add(_ type: RowType, after id: [UInt8], to reply: inout ListEntriesReply)
+  private func add(_ type: RowType, after id: [UInt8], to reply: inout KeptOutPage)
     async throws -> [UInt8]?
   {
     let request = ReadRowsRequest(selection: .type(type.number), id: id)
@@ -69,7 +61,7 @@ struct KeptOutTransfer {
       guard let part = KeptOut(row: row.id, type: type.number, value: value, key: key) else {
         continue
       }
-      reply.keptOut.append(part)
+      reply.parts.append(part)
     }
     return rows.last?.id
   }

@@ -1,7 +1,6 @@
 import Base
 import Cases
 import Dicom
-import Enrollment
 import ImagePipeline
 import Messages
 import RPC
@@ -18,9 +17,6 @@ struct SpoolSupport {
   let question: SpoolQuestion
 
   func answer() async throws -> SpoolAnswer {
-    guard draft.context.identity.role == .gateway else {
-      throw RPCError(.permissionDenied, "only a gateway may ask about a spool")
-    }
     guard question.sealedKeys.count <= 100, question.instances.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "too many keys or instances")
     }

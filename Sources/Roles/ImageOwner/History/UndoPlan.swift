@@ -31,10 +31,22 @@ struct UndoPlan {
   /// The held files that the undo would remove. They go only if a former copy takes their place.
   private var held: [(copies: [FileCopy], change: HistoryReport.FileChange, step: Step)] = []
 
-  static func answer(_ call: ServerCall<UndoRequest, HistoryReply>, at owner: ImageOwner)
-    async throws
-  {
-    let request = try await call.receiveMessage()
+  static func register(on router: inout Router, at owner: ImageOwner) {
+    router.streaming(ImageOwnerMethods.planUndo) { call in
+      let request = UndoRequest(selection: try await call.receiveMessage())
+      try await owner.admitted(call.context) { try await answer(request, call, at: owner) }
+    }
+    router.streaming(ImageOwnerMethods.undo) { call in
+      let request = try await call.receiveMessage()
+      guard !request.plan.isEmpty else { throw RPCError(.invalidArgument, "an undo needs a plan") }
+      try await owner.admitted(call.context) { try await answer(request, call, at: owner) }
+    }
+  }
+
+  /// Sends the plan, and carries it out if the request has its digest.
+  private static func answer<Request>(
+    _ request: UndoRequest, _ call: ServerCall<Request, HistoryReply>, at owner: ImageOwner
+  ) async throws {
     guard let selection = request.selection, selection != ChangeSelection(),
       selection.target == nil, selection.latestCommands == 0
     else { throw RPCError(.invalidArgument, "an undo needs a command, a time or a person") }

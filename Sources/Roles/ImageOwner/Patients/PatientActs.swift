@@ -16,17 +16,17 @@ struct PatientActs {
   static let studiesAtOnce = 500
   private static let patientsAtOnce = 32
 
-  static func answer(_ request: ChangePatientsRequest, at owner: ImageOwner, _ context: CallContext)
+  static func answer(_ act: PatientAct, _ request: ChangePatientsRequest, at owner: ImageOwner, _ context: CallContext)
     async throws -> ChangeReply
   {
-    let needsTarget = [.merge, .move].contains(request.act)
-    guard [.merge, .split, .move, .confirm].contains(request.act), !request.subjects.isEmpty,
+    let needsTarget = [.merge, .move].contains(act)
+    guard !request.subjects.isEmpty,
       needsTarget == (request.into != nil)
     else {
       throw RPCError(
-        .invalidArgument, "a change needs an act and subjects; only a merge and a move have 'into'")
+        .invalidArgument, "a change needs subjects; only a merge and a move have 'into'")
     }
-    let limit = [.split, .move].contains(request.act) ? studiesAtOnce : patientsAtOnce
+    let limit = [.split, .move].contains(act) ? studiesAtOnce : patientsAtOnce
     guard request.subjects.count <= limit else {
       throw RPCError(
         .invalidArgument, "name at most \(limit) subjects at once, and the others afterwards")
@@ -36,7 +36,7 @@ struct PatientActs {
     let committer = Committer(.identify, id: CommandID(request.command), at: owner, context)
     let reply = try await committer.run { draft in
       let acts = Self(register: PatientRegister(draft), command: committer.command.id)
-      return [try await acts.plan(request.act, targets)]
+      return [try await acts.plan(act, targets)]
     }
     context.audit(files: reply.outcomes.flatMap(\.ids))
     return reply

@@ -9,7 +9,7 @@ import SiteRules
 /// Applies the rules of retention to stored studies. It reads the masters' present records, and no
 /// file and no index.
 struct DueSurvey {
-  private let call: RetentionCall.Call
+  private let call: RetentionCall
   private let owner: ImageOwner
   private let rules: [RetentionRule]
   /// The sure date, as the number YYYYMMDD.
@@ -20,7 +20,7 @@ struct DueSurvey {
   private static let subjectsAtOnce = 64
   private static let studiesInReply = 250
 
-  static func answer(_ question: DueQuestion, _ call: RetentionCall.Call, in draft: Draft)
+  static func answer(_ question: DueQuestion, _ call: RetentionCall, in draft: Draft)
     async throws
   {
     guard question.studyIDs.count <= DueList.studiesInOrder,
@@ -28,7 +28,6 @@ struct DueSurvey {
     else {
       throw RPCError(.invalidArgument, "a call names at most \(DueList.studiesInOrder) studies")
     }
-    call.context.audit(detail: "listed what is due")
     let clock = try await RetentionClock(in: draft)
     var survey = DueSurvey(
       call: call, owner: draft.owner, rules: try await draft.rules(),

@@ -1,82 +1,84 @@
 import Base
 import Cases
-import Enrollment
 import ImagePipeline
 import Messages
 import RPC
 import SiteMessages
 import SiteRules
 
-/// Answers `Retention` (docs/design/retention.md).
+/// Answers the methods about rules of retention and legal holds (docs/design/retention.md).
 struct RetentionCall {
-  typealias Call = ServerCall<RetentionRequest, RetentionReply>
-
-  private let call: Call
+  let context: CallContext
+  /// Sends one part of the answer.
+  let send: @Sendable (RetentionReply) async throws -> Void
   private let owner: ImageOwner
   private let committer: Committer
 
   private static let holdsAtOnce = 100
   private static let longestWait = Duration.seconds(540)
 
-  static func answer(_ call: Call, at owner: ImageOwner) async throws {
-    let request = try await call.receiveMessage()
-    guard let act = request.act else { throw RPCError(.invalidArgument, "the request is empty") }
-    let isListing = act == .listRules(Empty()) || act == .listHolds(Empty())
-    let role: Role =
-      switch act {
-      case .exportHolds, .importHold, .importRule: .admin
-      default: .officer
+  static func register(on router: inout Router, at owner: ImageOwner) {
+    typealias Methods = ImageOwnerMethods
+    func add<Request>(
+      _ method: Method<Request, RetentionReply>,
+      command: @escaping @Sendable (Request) -> [UInt8] = { _ in [] },
+      _ answer: @escaping @Sendable (RetentionCall, Request) async throws -> Void
+    ) {
+      router.streaming(method) { call in
+        let request = try await call.receiveMessage()
+        try await owner.admitted(call.context) {
+          let committer = Committer(.retain, id: CommandID(command(request)), at: owner, call.context)
+          let retention = Self(context: call.context, send: { try await call.send($0) }, owner: owner, committer: committer)
+          try await answer(retention, request)
+        }
       }
-    guard isListing || call.context.caller?.roles.contains(role) == true,
-      role == .officer || !call.context.hasRemovalBudget
-    else {
-      throw RPCError(
-        .permissionDenied, "this needs the role \(role == .admin ? "admin" : "officer")")
     }
-    let committer = Committer(.retain, id: CommandID(request.command), at: owner, call.context)
-    try await Self(call: call, owner: owner, committer: committer).answer(act)
-  }
-
-  private func answer(_ act: RetentionRequest.Act) async throws {
-    let draft = try Draft(at: owner, call.context)
-    switch act {
-    case .listRules:
-      call.context.audit(detail: "listed the rules")
-      var reply = try await RetentionClock(in: draft).reply
-      reply.rules = try await draft.rules()
-      try await call.send(reply)
-    case .listHolds:
-      call.context.audit(detail: "listed the holds")
-      try await send(try await draft.loadRows(of: LegalHold.rowType).map(draft.hold))
-    case .erasure(let order):
-      call.context.audit(detail: "looked for holds against an erasure")
-      try await send(try await draft.holds(against: order))
-    case .due(let question):
-      try await DueSurvey.answer(question, call, in: draft)
-    case .hold(let request):
-      try await PatientRegister.prepare(request.targets, at: owner, call.context)
-      try await place { try await $0.place(request) }
-    case .exportHolds(let question): try await export(over: question.studyIDs, draft)
-    case .importHold(let carried): try await place { try await $0.take(carried) }
-    case .importRule(let typed):
-      let rule = try typed.checked()
-      try await change { try await add(rule, $0, $1) }
-    case .release(let digits):
-      try await change { draft, _ in
-        try await HoldChanges(draft: draft, command: committer.command).release(digits)
-      }
-    case .setRule(let typed):
-      let rule = try typed.checked()
-      try await change { try await replaceRules(named: rule.name, by: rule, $0, $1) }
-    case .removeRule(let name):
-      try await change { try await replaceRules(named: name, by: nil, $0, $1) }
-    case .confirmedDay(let day):
-      try await change { _, clock in
-        try clock.confirm(day: Int(day))
-        call.context.audit(detail: "confirmed the date")
+    add(Methods.listRules) { call, _ in try await call.listRules() }
+    add(Methods.setRule, command: \.command) { call, request in
+      let rule = try (request.rule ?? RetentionRule()).checked()
+      try await call.change { try await call.replaceRules(named: rule.name, by: rule, $0, $1) }
+    }
+    add(Methods.removeRule, command: \.command) { call, request in
+      try await call.change { try await call.replaceRules(named: request.name, by: nil, $0, $1) }
+    }
+    add(Methods.importRule, command: \.command) { call, request in
+      let rule = try (request.rule ?? RetentionRule()).checked()
+      try await call.change { try await call.add(rule, $0, $1) }
+    }
+    add(Methods.listDue) { try await DueSurvey.answer($1, $0, in: $0.newDraft()) }
+    add(Methods.confirmDate, command: \.command) { call, request in
+      try await call.change { _, clock in
+        try clock.confirm(day: Int(request.day))
         return RetentionReply()
       }
     }
+    add(Methods.listHolds) { call, _ in
+      let draft = try call.newDraft()
+      try await call.send(holds: draft.loadRows(of: LegalHold.rowType).map(draft.hold))
+    }
+    add(Methods.findHolds) { try await $0.send(holds: $0.newDraft().holds(against: $1)) }
+    add(Methods.placeHolds, command: \.command) { call, request in
+      try await PatientRegister.prepare(request.targets, at: owner, call.context)
+      try await call.place { try await $0.place(request) }
+    }
+    add(Methods.releaseHold, command: \.command) { call, request in
+      try await call.change { draft, _ in
+        try await HoldChanges(draft: draft, command: call.committer.command).release(request.name)
+      }
+    }
+    add(Methods.exportHolds) { try await $0.export(over: $1.studyIDs, $0.newDraft()) }
+    add(Methods.importHold, command: \.command) { call, request in
+      try await call.place { try await $0.take(request.hold ?? CarriedHold()) }
+    }
+  }
+
+  private func newDraft() throws -> Draft { try Draft(at: owner, context) }
+
+  private func listRules() async throws {
+    let draft = try newDraft()
+    var reply = try await RetentionClock(in: draft).reply
+    reply.rules = try await draft.rules()
+    try await send(reply)
   }
 
   /// Places holds. Masters refuse them while they carry out an erasure at the site.
@@ -99,21 +101,20 @@ struct RetentionCall {
     guard studies.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call names at most \(RowLimits.targets) studies")
     }
-    call.context.audit(detail: "exported the holds")
     if studies.isEmpty {
-      return try await send(draft.loadRows(of: LegalHold.rowType).map(draft.holdWithPatientIDs))
+      return try await send(holds: draft.loadRows(of: LegalHold.rowType).map(draft.holdWithPatientIDs))
     }
     try await draft.load([], .samples, typed: [DateAnchor.row.id])
     let covered = try await draft.holds(under: studies).map {
       NameHolds(name: $0.key, holdIDs: $0.value.map(\.id))
     }
-    try await call.send(RetentionReply(covered: covered))
+    try await send(RetentionReply(covered: covered))
   }
 
-  private func send(_ holds: [LegalHold]) async throws {
+  private func send(holds: [LegalHold]) async throws {
     let sorted = holds.sorted { $0.placedAtMilliseconds < $1.placedAtMilliseconds }
     for part in sorted.isEmpty ? [[]] : sorted.parts(of: Self.holdsAtOnce) {
-      try await call.send(RetentionReply(holds: part))
+      try await send(RetentionReply(holds: part))
     }
   }
 
@@ -124,7 +125,7 @@ struct RetentionCall {
       try await committer.commit(draft)
       return reply
     }
-    try await call.send(reply)
+    try await send(reply)
   }
 
   /// Drafts the removal of the rules with a name, and a new rule in their place.
@@ -139,7 +140,7 @@ struct RetentionCall {
         throw RPCError(.notFound, "there is no rule '\(name.shortened(toBytes: 64))'")
       }
       for row in named { draft[row].delete() }
-      call.context.audit(detail: "removed the rule '\(former[0].name)'")
+      context.audit(detail: "removed the rule '\(former[0].name)'")
       return RetentionReply(rules: former)
     }
     if former != [rule] {
@@ -147,7 +148,7 @@ struct RetentionCall {
       try insert(rule, beside: all.count - named.count, draft)
     }
     clock.anchorIfNeeded()
-    call.context.audit(detail: "the rule \(rule.text)")
+    context.audit(detail: "the rule \(rule.text)")
     return RetentionReply(rules: former)
   }
 
@@ -158,7 +159,7 @@ struct RetentionCall {
     let all = try await draft.rules()
     if !all.contains(rule) { try insert(rule, beside: all.count, draft) }
     clock.anchorIfNeeded()
-    call.context.audit(detail: "imported the rule \(rule.text)")
+    context.audit(detail: "imported the rule \(rule.text)")
     return RetentionReply()
   }
 

@@ -6,7 +6,7 @@ import RPC
 import SiteMessages
 import SiteRules
 
-/// Answers the method `Review` (docs/design/review.md).
+/// Answers the methods of the review (docs/design/review.md).
 struct ReviewCall {
   let owner: ImageOwner
   let context: CallContext
@@ -14,14 +14,37 @@ struct ReviewCall {
   private static let maximumEvents = 1000
   private static let replyBytes = 256 << 10
 
-  static func answer(_ call: ServerCall<ReviewRequest, ReviewReply>, at owner: ImageOwner)
+  static func register(on router: inout Router, at owner: ImageOwner) {
+    func add<Request>(
+      _ method: Method<Request, ReviewReply>,
+      _ answer: @escaping @Sendable (ReviewCall, Request) async throws -> ReviewReply
+    ) {
+      router.streaming(method) { call in
+        let request = try await call.receiveMessage()
+        try await owner.admitted(call.context) {
+          try await send(answer(Self(owner: owner, context: call.context), request), in: call)
+        }
+      }
+    }
+    add(ImageOwnerMethods.listReviewGroups) { try await $0.overview(samples: Int($1.limit)) }
+    add(ImageOwnerMethods.listReviewPictures) { review, selection in
+      let page = try await ReviewPictures(owner: owner, context: review.context).page(selection)
+      review.context.audit(files: page.pictures.map(\.fileID))
+      return page
+    }
+    add(ImageOwnerMethods.listReviewEvents) {
+      ReviewReply(events: try await $0.events(min(Int($1.limit), maximumEvents)))
+    }
+    add(ImageOwnerMethods.decideReview) {
+      let committer = Committer(.review, id: CommandID($1.command), at: owner, $0.context)
+      return try await ReviewAct.carryOut($1.change ?? ReviewChange(), by: committer)
+    }
+  }
+
+  private static func send<Request>(_ whole: ReviewReply, in call: ServerCall<Request, ReviewReply>)
     async throws
   {
-    let request = try await call.receiveMessage()
-    guard call.context.mayReview else {
-      throw RPCError(.permissionDenied, "the review needs the roles uploader and reader")
-    }
-    var reply = try await Self(owner: owner, context: call.context).reply(to: request)
+    var reply = whole
     func parts<Item: WireMessage>(_ items: inout [Item]) -> [[Item]] {
       exchange(&items, with: []).parts(ofBytes: replyBytes) { $0.encodedByteCount }
     }
@@ -32,30 +55,15 @@ struct ReviewCall {
     try await call.send(reply)
   }
 
-  private func reply(to request: ReviewRequest) async throws -> ReviewReply {
+  private func overview(samples: Int) async throws -> ReviewReply {
     let pictures = ReviewPictures(owner: owner, context: context)
-    switch request.question {
-    case .overview(let samples):
-      context.audit(detail: "listed")
-      var decisions: [ReviewDecision] = []
+    var decisions: [ReviewDecision] = []
       try await owner.forEach(ReviewDecision.self, context) {
         if [.device, .diagnosis].contains($0.scope) { decisions.append($0) }
       }
       return try await ReviewReply(
-        groups: pictures.groups(samples: min(Int(samples), 16), decisions: decisions),
+        groups: pictures.groups(samples: min(samples, 16), decisions: decisions),
         diagnoses: ReviewDiagnoses(owner: owner, context: context).all(decisions: decisions))
-    case .pictures(let selection):
-      let page = try await pictures.page(selection)
-      context.audit(files: page.pictures.map(\.fileID), detail: "listed")
-      return page
-    case .history(let limit):
-      context.audit(detail: "listed")
-      return ReviewReply(events: try await events(min(Int(limit), Self.maximumEvents)))
-    case .change(let change):
-      let committer = Committer(.review, id: CommandID(request.command), at: owner, context)
-      return try await ReviewAct.carryOut(change, by: committer)
-    case nil: throw RPCError(.invalidArgument, "the request has no question")
-    }
   }
 
   /// Returns the latest changes of the decisions that exist.

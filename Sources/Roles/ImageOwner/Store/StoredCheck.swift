@@ -17,6 +17,30 @@ struct StoredCheck {
     draft = try Draft(at: owner, context)
   }
 
+  static func register(on router: inout Router, at owner: ImageOwner) {
+    func add<Request, Reply>(
+      _ method: Method<Request, Reply>,
+      _ answer: @escaping @Sendable (StoredCheck, Request) async throws -> Reply
+    ) {
+      router.unary(method) { request, context in
+        try await owner.admitted(context) { try await answer(Self(at: owner, context), request) }
+      }
+    }
+    add(ImageOwnerMethods.checkFiles) { try await $0.files($1) }
+    add(ImageOwnerMethods.checkInstances) { try await $0.instances($1) }
+    add(ImageOwnerMethods.checkSpool) { try await SpoolSupport(draft: $0.draft, question: $1).answer() }
+    add(ImageOwnerMethods.checkBarred) {
+      CheckBarredReply(studies: try await ErasureRule.barred(among: $1.studies, in: $0.draft))
+    }
+    add(ImageOwnerMethods.compareStudies) {
+      CompareStudiesReply(studies: try await StudyCheck($0.draft, $1).answers())
+    }
+    add(ImageOwnerMethods.getBucketLag) { check, _ in
+      let state = try await owner.ask(MasterCloudMethods.clusterStatus, Empty(), check.context)
+      return BucketLag(milliseconds: state.bucketLagMilliseconds)
+    }
+  }
+
   func files(_ request: CheckFilesRequest) async throws -> CheckFilesReply {
     let digests = request.fileDigests
     guard digests.count <= RowLimits.targets, digests.allSatisfy({ $0.count == 32 }) else {
@@ -41,21 +65,6 @@ struct StoredCheck {
   func instances(_ request: CheckInstancesRequest) async throws -> CheckInstancesReply {
     guard request.instanceUids.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) instances")
-    }
-    if let question = request.spool {
-      return CheckInstancesReply(
-        spool: try await SpoolSupport(draft: draft, question: question).answer())
-    }
-    if !request.studies.isEmpty {
-      return CheckInstancesReply(
-        barredStudies: try await ErasureRule.barred(among: request.studies, in: draft))
-    }
-    if !request.compared.isEmpty {
-      return CheckInstancesReply(compared: try await StudyCheck(draft, request).answers())
-    }
-    if request.instanceUids.isEmpty, request.studyUid.isEmpty {
-      let state = try await owner.ask(MasterCloudMethods.clusterStatus, Empty(), context)
-      return CheckInstancesReply(bucketLagMilliseconds: state.bucketLagMilliseconds)
     }
     let series = SeriesQuestion(
       study: request.studyUid, series: request.seriesUid, instances: request.instanceUids)

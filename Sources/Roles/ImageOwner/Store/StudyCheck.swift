@@ -14,9 +14,9 @@ struct StudyCheck {
   private let studies: [ListedStudy]
   private let readsContent: Bool
 
-  init(_ draft: Draft, _ request: CheckInstancesRequest) {
+  init(_ draft: Draft, _ request: CompareStudiesRequest) {
     self.draft = draft
-    studies = request.compared
+    studies = request.studies
     readsContent = request.readsContent
   }
 

@@ -6,13 +6,13 @@ import RPC
 import SiteMessages
 import SiteRules
 
-/// Answers `Datasets`.
+/// Answers the methods about data sets.
 struct DatasetService {
-  typealias Call = ServerCall<DatasetsRequest, DatasetsReply>
-
   /// The main view of the daemon.
   private let user: ImageUser
-  private let call: Call
+  private let context: CallContext
+  /// Sends one part of the answer.
+  private let answer: @Sendable (DatasetsReply) async throws -> Void
   private let store: DatasetStore
 
   private static let maximumSets = 1000
@@ -20,20 +20,35 @@ struct DatasetService {
   private static let maximumWaiting = 20_000
   private static let replyBytes = 256 << 10
 
-  private var context: CallContext { call.context }
-  private var person: Identity { call.context.identity }
+  private var person: Identity { context.identity }
 
-  static func run(_ call: Call, at user: ImageUser) async throws {
-    let request = try await call.receiveMessage()
+  private init<Request>(_ call: ServerCall<Request, DatasetsReply>, at user: ImageUser) async throws {
     try await user.link.require(call.context)
-    let service = DatasetService(
-      user: user, call: call, store: DatasetStore(at: user, call.context))
-    switch request.action {
-    case .list(let listing): try await service.list(of: listing.subjects)
-    case .read(let reading): try await service.read(reading)
-    case .freeze(let plan): try await service.freeze(plan, request.filter ?? SeriesFilter())
-    case .discard(let reference): try await service.delete(reference)
-    case nil: throw RPCError(.invalidArgument, "the request has no action")
+    self.user = user
+    context = call.context
+    answer = { try await call.send($0) }
+    store = DatasetStore(at: user, call.context)
+  }
+
+  static func register(on router: inout Router, at user: ImageUser) {
+    router.streaming(ImageUserMethods.listDatasets) {
+      try await Self($0, at: user).list(of: $0.receiveMessage().subjects)
+    }
+    router.streaming(ImageUserMethods.readDataset) {
+      try await Self($0, at: user).read($0.receiveMessage())
+    }
+    router.streaming(ImageUserMethods.deleteDataset) {
+      try await Self($0, at: user).delete($0.receiveMessage().reference)
+    }
+    router.streaming(ImageUserMethods.freezeDataset) { call in
+      let request = try await call.receiveMessage()
+      let plan = request.plan ?? DatasetPlan()
+      guard plan.ids <= Dataset.maximumIDs else {
+        throw RPCError(.invalidArgument, "at most \(Dataset.maximumIDs) ids can be named")
+      }
+      let bulk = try await call.receiveBulk(count: 16 * UInt64(plan.ids), maximum: .max)
+      let ids = stride(from: 0, to: bulk.count, by: 16).map { Array(bulk[$0..<$0 + 16]) }
+      try await Self(call, at: user).freeze(plan, request.filter ?? SeriesFilter(), ids: ids)
     }
   }
 
@@ -117,7 +132,7 @@ struct DatasetService {
     }
     for start in stride(from: 0, to: max(1, sets.count), by: 50) {
       let part = sets[start...].prefix(50)
-      try await call.send(
+      try await answer(
         DatasetsReply(sets: part.map(shown), subjectCases: part.compactMap { counts[$0.id] }))
     }
   }
@@ -143,20 +158,20 @@ struct DatasetService {
     }
     guard reading.numbers.isEmpty else {
       try await take(store.cases(reading.numbers, of: set))
-      return try await call.send(DatasetsReply(sets: [shown(set)]))
+      return try await answer(DatasetsReply(sets: [shown(set)]))
     }
     try await store.forEachPage(of: set, take)
     let card = try await compute { [tally] in tally.card }
     guard card.droppedCases > 0 || card.presentDigest == set.digest else {
       throw RPCError(.dataLoss, "the cases of \(set.reference) do not have its digest")
     }
-    try await call.send(DatasetsReply(sets: [shown(set)], card: card))
+    try await answer(DatasetsReply(sets: [shown(set)], card: card))
   }
 
   private func send(_ cases: [DatasetCase]) async throws {
     for part in cases.parts(ofBytes: Self.replyBytes, sizeBytes: \.encodedByteCount) {
       context.audit(files: part.map(\.seriesID))
-      try await call.send(DatasetsReply(cases: part))
+      try await answer(DatasetsReply(cases: part))
     }
   }
 
@@ -171,18 +186,12 @@ struct DatasetService {
     }
     context.audit(detail: "deleted the data set \(set.reference)")
     let deleted = set.deletedAtMilliseconds > 0 ? set : try await store.delete(set)
-    try await call.send(DatasetsReply(sets: [shown(deleted)]))
+    try await answer(DatasetsReply(sets: [shown(deleted)]))
   }
 
   // MARK: Freezing
 
-  private func freeze(_ plan: DatasetPlan, _ filter: SeriesFilter) async throws {
-    try requireFiles()
-    guard plan.ids <= Dataset.maximumIDs else {
-      throw RPCError(.invalidArgument, "at most \(Dataset.maximumIDs) ids can be named")
-    }
-    let bulk = try await call.receiveBulk(count: 16 * UInt64(plan.ids), maximum: .max)
-    let ids = stride(from: 0, to: bulk.count, by: 16).map { Array(bulk[$0..<$0 + 16]) }
+  private func freeze(_ plan: DatasetPlan, _ filter: SeriesFilter, ids: [[UInt8]]) async throws {
     let turn = try await user.freezing.enter(for: context.caller)
     defer { turn.leave() }
     let all = try await store.all()
@@ -198,7 +207,7 @@ struct DatasetService {
     try main.access.requireOnline()
     guard selection.waiting.isEmpty else {
       let waiting = Array(selection.waiting.prefix(Self.maximumWaiting))
-      return try await call.send(DatasetsReply(waitingSeries: waiting))
+      return try await answer(DatasetsReply(waitingSeries: waiting))
     }
     try check(selection, for: set, needsTarget: !plan.target.isEmpty)
     let earlier = all.filter { $0.name == set.name && $0.deletedAtMilliseconds == 0 }
@@ -214,7 +223,7 @@ struct DatasetService {
       throw error
     }
     reply.sets = reply.sets.map(shown)
-    try await call.send(reply)
+    try await answer(reply)
   }
 
   /// Returns the next version of a set, without its cases.

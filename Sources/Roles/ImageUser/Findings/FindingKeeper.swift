@@ -178,15 +178,15 @@ actor FindingKeeper {
 }
 
 extension ImageUser {
-  /// Answers `Findings`.
-  func describeFindings(_ request: FindingsRequest, _ context: CallContext) async throws
+  /// Answers `ListFindings` and `ChangeFinding`.
+  func describeFindings(after change: FindingsRequest.Change?, _ context: CallContext) async throws
     -> FindingsReply
   {
     guard context.identity.roles.contains(.reader), let findingKeeper else {
       throw RPCError(.permissionDenied, "findings need the role reader")
     }
     try await link.require(context)
-    let definitions = try await findingKeeper.definitions(after: request.change, context)
+    let definitions = try await findingKeeper.definitions(after: change, context)
     var reply = await findingKeeper.status(of: currentIndex(timeout: .seconds(1)))
     reply.definitions = definitions
     return reply

@@ -165,11 +165,11 @@ final class PriorFinder {
   }
 }
 
-extension ListSeriesRequest {
+extension ListingQuestion {
   /// Throws if the request asks for priors or levels that this view cannot give.
   func checkPriors(at user: ImageUser) throws(RPCError) {
     guard withPriors || !levelsAgainst.isEmpty else { return }
-    guard user.mainIndex == nil, !isAboutFiles else {
+    guard user.mainIndex == nil, !listing.isAboutFiles else {
       throw RPCError(
         .permissionDenied,
         "priors need the role reader: pseudonymised cases do not say who is the same person")

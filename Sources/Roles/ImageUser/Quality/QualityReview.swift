@@ -40,7 +40,7 @@ struct QualityReview: Sendable {
   init(key: String) { self.key = key }
 
   /// Returns the subjects that a request names for its review.
-  static func subjects(of request: ListSeriesRequest) throws(RPCError) -> [Subject] {
+  static func subjects(of request: ListingQuestion) throws(RPCError) -> [Subject] {
     let ids = request.quality?.ids ?? []
     guard ids.count <= maximumSeries else { throw tooMany }
     return ids.compactMap(Subject.init)

@@ -4,7 +4,7 @@ import Messages
 import RPC
 import SiteMessages
 
-/// Answers `GetLists` and `ChangeList`.
+/// Answers the methods about saved lists.
 struct ListService {
   let user: ImageUser
 
@@ -12,22 +12,26 @@ struct ListService {
 
   func register(on router: inout Router) {
     router.streaming(ImageUserMethods.getLists) { try await getLists($0) }
-    router.unary(ImageUserMethods.changeList) { try await change($0, $1) }
+    router.unary(ImageUserMethods.changeList) { try await change($0, forSite: false, $1) }
+    router.unary(ImageUserMethods.importList) { try await change($0, forSite: true, $1) }
+    router.streaming(ImageUserMethods.exportLists) { call in
+      _ = try await call.receiveMessage()
+      try await user.link.require(call.context)
+      let view = try await catalogue(call.context, forSite: true)
+      call.context.audit(detail: "all lists of the site")
+      for list in try await user.lists.all(call.context) { try await call.send(shown(list, in: view)) }
+    }
   }
 
   private func getLists(_ call: ServerCall<GetListsRequest, CaseList>) async throws {
     let request = try await call.receiveMessage()
     let context = call.context
     try await user.link.require(context)
-    let view = try await catalogue(context, forSite: request.ofSite)
+    let view = try await catalogue(context, forSite: false)
     var lists: [CaseList]
     if request.listID.isEmpty {
       lists = try await user.lists.all(context)
-      if request.ofSite {
-        context.audit(detail: "all lists of the site")
-      } else {
         lists.removeAll { !$0.isBy(context.identity.author) }
-      }
     } else {
       lists = [try await user.lists.list(CaseLists.id(request.listID), context)]
       context.audit(detail: "list \(request.listID.hex)")
@@ -35,11 +39,14 @@ struct ListService {
     for list in lists { try await call.send(shown(list, in: view)) }
   }
 
-  private func change(_ request: ChangeListRequest, _ context: CallContext) async throws -> CaseList
+  private func change(_ request: ChangeListRequest, forSite: Bool, _ context: CallContext) async throws -> CaseList
   {
     guard request.put.count <= CaseLists.maximumEntries else { throw Self.full }
     try await user.link.require(context)
-    let view = try await catalogue(context, forSite: !request.author.isEmpty)
+    let view = try await catalogue(context, forSite: forSite)
+    guard forSite || request.author.isEmpty else {
+      throw RPCError(.permissionDenied, "only an import names the author of a list")
+    }
     var change = request
     if change.author.isEmpty { change.author = context.identity.author }
     change.put = try await files(of: request.put, in: view)
@@ -83,16 +90,11 @@ struct ListService {
     return files
   }
 
-  /// Checks the caller's roles, and returns the catalogue as the call sees it.
+  /// Returns the catalogue as the call sees it.
   ///
   /// - Parameter forSite: the call is part of an export or an import.
   private func catalogue(_ context: CallContext, forSite: Bool) async throws -> CatalogueView {
-    let caller = context.identity
-    guard forSite ? [.uploader, .admin].allSatisfy(caller.roles.contains) : caller.opensFiles else {
-      let roles = forSite ? "roles uploader and admin" : "role reader"
-      throw RPCError(.permissionDenied, "these lists need the \(roles)")
-    }
-    return try await CatalogueView(
+    try await CatalogueView(
       current: CaseAccess(
         user: forSite ? user : user.view(for: context), context: context,
         purpose: forSite ? .care : .browsing))

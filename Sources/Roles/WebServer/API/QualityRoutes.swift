@@ -22,18 +22,13 @@ struct QualityRoutes {
     guard ids.isEmpty || Parameters.filters.allSatisfy({ parameters.all($0).isEmpty }) else {
       throw Problem(400, "Give either cases or filters.")
     }
-    let request = ListSeriesRequest(
-      filter: try parameters.filter(), quality: QualityRequest(key: key, ids: ids))
-    let reply = try await context.site.list(request, seconds: 600)
-    guard let summary = reply.qualitySummary else {
-      throw Problem(409, "The user's daemon cannot review data.", advice: "Upgrade it.")
-    }
+    let (rows, summary) = try await context.site.quality(QualityRequest(key: key, ids: ids, filter: try parameters.filter()))
     return HTTPResponse(json: [
       "key": .string(key), "series": JSONValue(summary.series),
       "unembedded": JSONValue(summary.unembedded), "compared": JSONValue(summary.compared),
       "agreeing": JSONValue(summary.agreeing), "values": JSONValue(summary.values),
       "keys": JSONValue(summary.keys),
-      "cases": .list(reply.quality.filter { showsAll || !$0.issues.isEmpty }.map(\.json)),
+      "cases": .list(rows.filter { showsAll || !$0.issues.isEmpty }.map(\.json)),
     ])
   }
 }

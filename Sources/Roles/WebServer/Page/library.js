@@ -158,8 +158,6 @@ export function subject({ id, signal }) {
       }
       show(cases);
     } catch (error) {
-      // During an upgrade, the user's daemon may know no priors yet.
-      if (error.status === 409 && priors) return load((priors = null));
       fill(element, failed("The studies cannot be listed", error, load));
     }
   }

@@ -1,5 +1,6 @@
 // A viewport with a stack of slices and its tools. It shows a JPEG picture first, and fetches the
-// values when the reader turns to it. docs/design/web.md describes what other views may call.
+// values when the reader turns to it. Other views use view, setView, drawn, clearDrawn, setMarks,
+// showMark and on.
 import { button, failed, fill, h, joined, loading } from "/dom.js";
 import { Player } from "/player.js";
 import { Ruler } from "/ruler.js";

@@ -9,7 +9,6 @@ import SiteMessages
 /// stored row all follow from the declaration in ``all``.
 package struct Attribute: Sendable {
   package typealias SummaryField = any KeyPath<DicomAttributes, String> & Sendable
-  package typealias FilterField = any WritableKeyPath<SeriesFilter, [String]> & Sendable
 
   /// The name of the parameter, the JSON key and the Python keyword. The option has hyphens.
   package let name: String
@@ -24,8 +23,6 @@ package struct Attribute: Sendable {
   package let mayLeave: Bool
   /// The field of an object's summary with the value. Nil: the series' derived row has the value.
   package let summary: SummaryField?
-  /// The attribute's own field in a filter. Nil: its conditions are in the filter's `attributes`.
-  package let field: FilterField?
 
   package init?(named name: String) {
     guard let known = Self.all.first(where: { $0.name == name }) else { return nil }
@@ -34,7 +31,7 @@ package struct Attribute: Sendable {
 
   package init(
     _ name: String, title: String, help: String, tag: DicomTag?,
-    matching: Matching, mayLeave: Bool, summary: SummaryField? = nil, field: FilterField? = nil
+    matching: Matching, mayLeave: Bool, summary: SummaryField? = nil
   ) {
     self.name = name
     self.title = title
@@ -43,7 +40,14 @@ package struct Attribute: Sendable {
     self.matching = matching
     self.mayLeave = mayLeave
     self.summary = summary
-    self.field = field
+  }
+
+  /// Whether the values are names or words, and not few codes.
+  package var isFreeText: Bool {
+    switch matching {
+    case .words, .personName: true
+    case .code, .choice: false
+    }
   }
 
   /// The attributes that the derived row of a series has.
@@ -91,17 +95,29 @@ extension SeriesFilter {
   /// Accesses the values that the filter accepts for an attribute. With none, it accepts all.
   package subscript(attribute: Attribute) -> [String] {
     get {
-      if let field = attribute.field { return self[keyPath: field] }
-      return attributes.filter { $0.name == attribute.name }.flatMap(\.values)
+      attributes.filter { $0.name == attribute.name }.flatMap(\.values)
     }
     set {
-      if let field = attribute.field {
-        self[keyPath: field as WritableKeyPath<SeriesFilter, [String]>] = newValue
-        return
-      }
       attributes.removeAll { $0.name == attribute.name }
       if newValue.isEmpty { return }
       attributes.append(AttributeCondition(name: attribute.name, values: newValue))
     }
+  }
+
+  package var modalities: [String] {
+    get { self[.modality] }
+    set { self[.modality] = newValue }
+  }
+
+  package var planes: [String] {
+    get { self[.plane] }
+    set { self[.plane] = newValue }
+  }
+
+  /// Returns this filter with the values that it accepts for an attribute.
+  package func with(_ attribute: Attribute, _ values: [String]) -> SeriesFilter {
+    var filter = self
+    filter[attribute] = values
+    return filter
   }
 }

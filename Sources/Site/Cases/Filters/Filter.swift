@@ -200,7 +200,7 @@ extension Filter {
 
   private init(
     _ name: String, option: String? = nil, _ valueName: String, _ help: String,
-    _ field: Attribute.FilterField
+    _ field: any WritableKeyPath<SeriesFilter, [String]> & Sendable
   ) {
     self.init(
       name: name, option: option ?? name, valueName: valueName, help: help, isRepeatable: true,

@@ -76,7 +76,7 @@ package struct PatientPlan: Sendable {
   /// Returns the owner's request, or nil if the patients to merge are one already.
   package func request(as command: CommandID) -> ChangePatientsRequest? {
     let ids = patients.map { SubjectTarget(name: .id($0.patientID)) }
-    var request = ChangePatientsRequest(command: command.bytes, act: act)
+    var request = ChangePatientsRequest(command: command.bytes)
     switch act {
     case .merge: request.subjects = Array(ids.dropFirst())
     case .confirm: request.subjects = ids

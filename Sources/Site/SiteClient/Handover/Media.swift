@@ -46,7 +46,7 @@ package struct Media: BrowsableExport {
     _ selection: Export.Selection, pseudonymised: Bool = false, at site: Site,
     waiting: (UInt64) -> Void = { _ in }
   ) async throws {
-    // A server never gets care, and an older daemon would not refuse it.
+    // A server never gets care.
     plan = try await Export(
       selection, pseudonymised: pseudonymised, purpose: site.isServer ? .browsing : .care,
       maximumFiles: Self.maximumFiles, at: site, waiting: waiting)

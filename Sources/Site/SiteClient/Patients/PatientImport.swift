@@ -8,7 +8,7 @@ import SiteMessages
 /// Splits, moves and merges imported studies until they have the patients of a ``PatientTable``.
 /// It asks for nothing but declared differences if the upload has placed all studies right.
 package struct PatientImport {
-  package typealias Change = (ChangePatientsRequest) async throws -> TargetOutcome
+  package typealias Change = (PatientAct, ChangePatientsRequest) async throws -> TargetOutcome
 
   private struct Study {
     let id: [UInt8]
@@ -124,8 +124,9 @@ package struct PatientImport {
     async throws -> [[UInt8]]
   {
     let outcome = try await change(
+      act,
       ChangePatientsRequest(
-        command: command.bytes, act: act, subjects: ids.map { SubjectTarget(name: .id($0)) },
+        command: command.bytes, subjects: ids.map { SubjectTarget(name: .id($0)) },
         into: into.map { SubjectTarget(name: .id($0)) }))
     guard let failure = outcome.failure else { return outcome.ids }
     failures.append(failure.error)

@@ -69,7 +69,7 @@ package struct Patients: Sendable {
   package func carryOut(_ plan: PatientPlan) async throws -> PatientOutcome {
     var outcome = TargetOutcome(ids: plan.patients.map(\.patientID))
     if let request = plan.request(as: site.command) {
-      outcome = try await site.change(ImageOwnerMethods.changePatients, request, count: 1)[0]
+      outcome = try await site.change(plan.act.method, request, count: 1)[0]
     }
     if let failure = outcome.failure { throw failure.error }
     return PatientOutcome(command: site.command, outcome: outcome)

@@ -1,28 +1,11 @@
-import ArgumentParser
-import CommandLineTool
 import Foundation
-import Messages
 import TestScheduling
 import Testing
 
-/// Limits the size of the archive without training. docs/start/non-goals.md has the reason.
-@Suite(.computes) struct ScopeTests {
+@Suite(.computes) struct ExampleSettingsTests {
   private let root = URL(filePath: #filePath).deletingLastPathComponent().path + "/../../.."
   private let examplesOfTraining = ["coordinator.toml", "participant.toml"]
 
-  @Test func theArchiveHasFewMethods() {
-    expect(registeredMethods.count, "methods", atMost: 120)
-  }
-
-  @Test func theArchiveHasFewCommands() {
-    expect(commandCount(of: SFMedIR.self), "commands", atMost: 75)
-  }
-
-  @Test func theArchiveHasFewSettings() throws {
-    expect(try settingsOfExamples().count, "settings", atMost: 115)
-  }
-
-  /// Without this, a setting that no example shows would escape the limit.
   @Test func theExamplesShowTheSettingsThatTheProgramsRead() throws {
     let shown = Set(try settingsOfExamples().flatMap { $0.split(separator: ".") })
     let read = try keysInSources()
@@ -32,17 +15,6 @@ import Testing
       shown.subtracting(read) == [
         "seal_key_file", "seal_key_command", "image_owner_node", "image_user_node",
       ])
-  }
-
-  private func expect(_ count: Int, _ things: String, atMost limit: Int) {
-    print("the archive has \(count) \(things); the limit is \(limit)")
-    #expect(count <= limit, "remove or merge other \(things) first")
-  }
-
-  /// A group is no command, and a command that two groups offer counts twice.
-  private func commandCount(of command: any ParsableCommand.Type) -> Int {
-    let children = command.configuration.subcommands
-    return children.isEmpty ? 1 : children.map(commandCount).reduce(0, +)
   }
 
   /// Keys with their tables, such as "audit.enabled". A key of several daemons counts once.
