@@ -112,9 +112,9 @@ package.targets += layer(
   .testTarget(name: "MonitoringTests", dependencies: ["Base", "Monitoring", "TestScheduling"]),
   .testTarget(name: "HTTPTests", dependencies: ["Base", "HTTP", "Monitoring", "TestScheduling",
     "TestSupport", "Transport"]),
-  .testTarget(name: "RPCTests", dependencies: ["Base", "CSystem", "CWire", "LearningMessages",
-    "Messages", "RPC", "RPCTesting", "SiteMessages", "TestScheduling", "TestSupport", "Transport",
-    logging]),
+  .testTarget(name: "RPCTests", dependencies: ["Base", "CSystem", "CWire", "Enrollment",
+    "LearningMessages", "Messages", "RPC", "RPCTesting", "SiteMessages", "TestScheduling",
+    "TestSupport", "Transport", logging]),
   .testTarget(name: "TransportTests", dependencies: ["Base", "TestScheduling", "TestSupport",
     "Transport"]))
 
@@ -419,7 +419,7 @@ package.targets += layer(
     "HashTraining", "LearnTool", "ModelCommands", "Terminal", "TestScheduling", "TrainingSteps",
     argumentParser]))
 
-/// The linker gives these calls to the simulated machines (docs/design/simulation.md).
+/// The linker gives these calls to the simulated machines (docs/design/rpc.md#simulation).
 let simulatedCalls = ["CCryptoBoringSSL_RAND_bytes", "access", "clock_gettime", "geteuid",
   "pthread_cond_wait", "recv", "send", "stat", "sysconf", "write"] + ["accept", "close", "connect",
   "connect_result", "epoll_add", "epoll_create", "epoll_modify", "epoll_remove", "epoll_wait",

@@ -10,7 +10,7 @@ enum ConcurrencyRules {
     }
   }
 
-  /// Code of the product that reaches the machine without its runtime (docs/design/daemons.md).
+  /// Code of the product that reaches the machine without its runtime (docs/design/rpc.md#daemons).
   static func bypassesOfRuntime(in file: SourceFile) -> [Problem] {
     guard file.path.hasPrefix("Sources/"), file.path.hasSuffix(".swift"),
       !machineParts.contains(where: file.path.contains)

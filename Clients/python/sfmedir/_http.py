@@ -15,7 +15,7 @@ from urllib.request import getproxies, proxy_bypass
 import httpx
 
 RETRY_SECONDS = 60
-# docs/design/web.md#trying-again
+# docs/reference/http-api.md#trying-again
 BUSY = (408, 429, 500, 502, 503, 504)
 _Value = TypeVar("_Value")
 

@@ -7,7 +7,7 @@ import Messages
 import Terminal
 
 /// Gives a state that has returned to an earlier time the later uploads that a legal hold covers
-/// (docs/design/retention.md#restore).
+/// (docs/design/archive.md#10-legal-holds).
 struct HeldUploads {
   /// What the later blocks say about one site. No deletion counts, because of thieves.
   private struct Later {

@@ -42,8 +42,8 @@ package struct PlannedNode: Sendable {
 
 /// Produces the texts of the daemons' and the command line's configuration files, for the `sfmedir`
 /// commands `init`, `join`, `restore --install` and `dev up`, and for clusters of containers
-/// (docs/design/installation.md). It reads no file. The examples in cluster/config explain the
-/// settings.
+/// (docs/design/trust.md#the-directory). It reads no file. The examples in cluster/config explain
+/// the settings.
 package struct Planner: Sendable {
   let cluster: String
   let keyControl: Address

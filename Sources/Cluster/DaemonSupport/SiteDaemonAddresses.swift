@@ -46,6 +46,8 @@ public struct SiteDaemonAddress: Sendable {
     let bulletin = node.bulletin
     var expectation = PeerExpectation(cluster: own.cluster, role: role, site: own.site)
     expectation.needsOwnVersion = true
-    return dialer.channel(expecting: expectation) { named.isEmpty ? bulletin.withLock { $0.daemons(role) } : named }
+    return dialer.channel(expecting: expectation) {
+      named.isEmpty ? bulletin.withLock { $0.daemons(role) } : named
+    }
   }
 }

@@ -2,7 +2,7 @@ import Messages
 import RPC
 
 /// The addresses of the daemons, as a bulletin lists them
-/// (docs/design/installation.md#the-directory).
+/// (docs/design/trust.md#the-directory).
 ///
 /// An address is only a hint: TLS checks the name, the role and the site of each server.
 extension Bulletin {

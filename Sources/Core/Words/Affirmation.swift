@@ -1,5 +1,5 @@
 /// A clause that affirms something other than that all is normal. The search by meaning compares
-/// such clauses (docs/design/meaning.md).
+/// such clauses (docs/design/search.md#the-search-by-meaning).
 public struct Affirmation: Sendable {
   /// The sides of the body that some words name. A sentence model hardly tells them apart.
   public struct Sides: OptionSet, Sendable {

@@ -1,5 +1,5 @@
 /// Turns medical reports and the texts of searches into search terms: the normalized words and
-/// stems that the full-text index compares (docs/design/catalogue.md#words). Only one thread at a
+/// stems that the full-text index compares (docs/design/site.md#the-index). Only one thread at a
 /// time may use an instance.
 public final class WordReader {
   /// The passages of reports that show why a series has matched a query.

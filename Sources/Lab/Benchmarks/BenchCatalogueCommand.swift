@@ -40,7 +40,8 @@ struct BenchCatalogueCommand: ToolCommand {
     "MR of one year": SeriesFilter(since: 20_190_101, until: 20_191_231).with(.modality, ["MR"]),
     "one diagnosis": SeriesFilter(labels: [Label(key: "diagnosis", value: "C17")]),
     "one patient": SeriesFilter(patients: ["P0000123"]),
-    "two large sets without a common series": SeriesFilter().with(.modality, ["DX"]).with(.plane, ["axial"]),
+    "two large sets without a common series": SeriesFilter().with(.modality, ["DX"]).with(
+      .plane, ["axial"]),
     "a frequent word": SeriesFilter(text: "left"),
     "a finding without another": SeriesFilter(text: "left mass, no effusion"),
     "a finding that excludes itself": SeriesFilter(text: "nodule, no nodule"),

@@ -9,7 +9,7 @@ struct SimulatorCommand: ParsableCommand {
     abstract: "Run a whole cluster under faults in simulated time, once for each seed.",
     discussion: """
       The daemons and commands of two sites run on simulated clocks, disks and network. With the \
-      same program, a seed always gives the same run (docs/design/simulation.md).
+      same program, a seed always gives the same run (docs/design/rpc.md#simulation).
 
       EXAMPLE
         sfmedir-simulator --seeds 200
@@ -38,7 +38,7 @@ struct SimulatorCommand: ParsableCommand {
     guard seeds > 0, jobs != 0 else { throw ValidationError("--seeds and --jobs must not be 0") }
     guard Self.plantedFault.isEmpty || Self.plantedFaults.contains(Self.plantedFault) else {
       throw ValidationError(
-        "this build has no planted fault '\(Self.plantedFault)' (docs/design/simulation.md)")
+        "this build has no planted fault '\(Self.plantedFault)' (docs/design/rpc.md#simulation)")
     }
   }
 

@@ -20,7 +20,9 @@ struct OwnerLink: Sendable {
     }
   }
 
-  func ask<Request>(_ method: Method<Request, TrainingAnswer>, _ request: Request, seconds: Int = 60) async throws -> TrainingAnswer {
+  func ask<Request>(
+    _ method: Method<Request, TrainingAnswer>, _ request: Request, seconds: Int = 60
+  ) async throws -> TrainingAnswer {
     try await channel.unary(method, request, CallOptions(timeout: .seconds(seconds)))
   }
 

@@ -8,7 +8,7 @@ import Similarity
 import Terminal
 
 /// Compares two encoders by how well their embeddings predict what reports affirm. Labels and
-/// validation are those of a user's daemon (docs/design/findings.md).
+/// validation are those of a user's daemon (docs/design/search.md#learning-from-reports).
 struct EncoderComparison: Sendable {
   /// The validations of one finding, by the present encoder and by the other one.
   private struct Row {

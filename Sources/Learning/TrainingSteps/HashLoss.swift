@@ -1,8 +1,8 @@
 import Glibc
 
 /// The loss function that trains the hash network: the choice of its terms and their weights
-/// (`docs/design/training.md`; paper, Eq. 3 to 6, with the corrections in
-/// `docs/design/divergence.md`).
+/// (`docs/evaluation/training.md`; paper, Eq. 3 to 6, with the corrections in
+/// `docs/evaluation/differences.md`).
 public struct HashLoss: Sendable {
   /// The choice of the training loss on pictures without an adversarial attack (L_ori in the
   /// paper).

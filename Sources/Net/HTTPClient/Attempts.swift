@@ -1,7 +1,7 @@
 import Base
 
 /// Counts the attempts of one HTTP request, and decides whether and when to send it again
-/// (docs/design/web.md#trying-again).
+/// (docs/reference/http-api.md#trying-again).
 public struct Attempts {
   private let isInterrupted: () -> Bool
   private var backoffBudget: Duration

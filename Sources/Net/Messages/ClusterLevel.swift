@@ -1,6 +1,6 @@
 /// The cluster's level says which commands and formats the daemons may use. It lets two versions
-/// run together during an upgrade (docs/design/upgrades.md). A level has the number of the archive
-/// format that it writes.
+/// run together during an upgrade (docs/design/raft.md#levels). A level has the number of the
+/// archive format that it writes.
 package enum ClusterLevel {
   /// The level of the first release.
   package static let first: UInt32 = 1

@@ -1,5 +1,5 @@
 /// The limits of the calls that store several small objects, or their shadows, at once
-/// (docs/design/data-flow.md#group-commit).
+/// (docs/design/archive.md#4-commits-and-history).
 public enum UploadGroup {
   /// The most objects in one `PutObject` call, and the most shadows in one `PutShadow` call.
   public static let count = 32

@@ -2,7 +2,7 @@ import Dicom
 
 extension Frame {
   /// How much the frame looks like a section through a head, from 0 to 1, or nil if it shows no
-  /// body (docs/design/pixels.md).
+  /// body (docs/use/review.md#the-check-of-pixels).
   package var headLikeness: Double? {
     let image = standardised.measured
     guard let outline = Outline(image.samples, width: image.width, height: image.height) else {

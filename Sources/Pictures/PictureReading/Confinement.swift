@@ -2,7 +2,8 @@ import CSandbox
 import CSystem
 import Glibc
 
-/// The sandbox of `sfmedir-reader` and `sfmedir-detector` (docs/design/reader.md).
+/// The sandbox of `sfmedir-reader` and `sfmedir-detector`
+/// (docs/design/site.md#the-confined-reader).
 package enum Confinement {
   /// The limit of the process's address space. The largest picture needs about half of it.
   private static let memoryBytes: UInt64 = 4 << 30

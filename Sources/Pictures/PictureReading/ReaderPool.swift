@@ -11,7 +11,7 @@ import Similarity
 import SiteMessages
 
 /// The readers of a daemon: confined processes that decode its files, and run the hash network and
-/// the encoder (docs/design/reader.md).
+/// the encoder (docs/design/site.md#the-confined-reader).
 ///
 /// Each file starts in a queue for quick files, the quick lane. If it needs more time, its reader
 /// pauses until a second queue, the slow lane, has a place. So expensive files wait only for each

@@ -13,7 +13,8 @@ public protocol SentenceEmbedder: Sendable {
 }
 
 /// A pretrained Sentence-BERT (Reimers and Gurevych, 2019). SentencePiece divides the texts, and
-/// OpenBLAS computes the layers (docs/design/meaning.md). Any number of threads can share a model.
+/// OpenBLAS computes the layers (docs/design/search.md#the-search-by-meaning). Any number of
+/// threads can share a model.
 public final class SentenceModel: SentenceEmbedder, @unchecked Sendable {
   public var name: String { settings.name }
   public var leastSimilarity: Float { settings.leastSimilarity }

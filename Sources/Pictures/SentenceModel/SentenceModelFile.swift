@@ -7,7 +7,7 @@ public struct SentenceModelError: Error, CustomStringConvertible {
 }
 
 /// The file of a sentence model: a BERT with the tokenizer of XLM-RoBERTa
-/// (docs/design/meaning.md#the-file).
+/// (docs/formats/encoder.md#the-sentence-model).
 public enum SentenceModelFile {
   public static let maximumBytes = 512 << 20
 

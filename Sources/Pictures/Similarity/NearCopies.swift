@@ -1,7 +1,7 @@
 import Base
 
 /// Finds pictures of different people that are probably copies of each other
-/// (docs/design/datasets.md#near-copies).
+/// (docs/design/search.md#near-copies).
 ///
 /// No fixed distance tells a copy from another patient with the same examination. So a pair counts
 /// if it is far closer than the other neighbours of both pictures are. Random projection trees

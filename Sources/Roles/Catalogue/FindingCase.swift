@@ -6,7 +6,7 @@ import Similarity
 import SiteMessages
 
 /// A series as the head of findings sees it: its kind, its labels, and which reports it has
-/// (docs/design/findings.md).
+/// (docs/design/search.md#learning-from-reports).
 package struct FindingCase: Sendable {
   /// What a series must keep, so that a head that has learned from it may stay in use.
   package struct Mark: Sendable {

@@ -3,7 +3,7 @@ import SQLite
 import Similarity
 import Words
 
-/// Keeps the tables of an index: in this process, or in PostgreSQL (docs/design/catalogue.md).
+/// Keeps the tables of an index: in this process, or in PostgreSQL (docs/design/site.md#the-index).
 ///
 /// Calls may block, and one thread makes all of them.
 protocol IndexEngine: AnyObject {

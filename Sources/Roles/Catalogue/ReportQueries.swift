@@ -4,7 +4,8 @@ import Similarity
 import SiteMessages
 import Words
 
-/// A search by words, as the search by meaning continues it (docs/design/meaning.md).
+/// A search by words, as the search by meaning continues it
+/// (docs/design/search.md#the-search-by-meaning).
 package struct MeaningQuery: Sendable {
   /// Something that a related series must affirm, in the searched words or in others.
   package struct Finding: Sendable {

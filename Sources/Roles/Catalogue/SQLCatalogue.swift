@@ -8,7 +8,7 @@ import SiteMessages
 import Words
 
 /// The catalogue in SQL tables, with a row for each object and each series
-/// (docs/design/catalogue.md).
+/// (docs/design/site.md#the-index).
 ///
 /// Calls may block, and one thread makes all of them. After an error it must be discarded.
 final class SQLCatalogue {

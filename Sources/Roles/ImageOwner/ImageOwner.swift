@@ -189,19 +189,30 @@ public final class ImageOwner: Sendable {
 
   private func registerChanges(on router: inout Router) {
     router.unary(ImageOwnerMethods.setLabels) { [self] request, context in
-      try await admitted(context) { try await LabelCall.answer(request, isPreview: false, at: self, context) }
+      try await admitted(context) {
+        try await LabelCall.answer(request, isPreview: false, at: self, context)
+      }
     }
     router.unary(ImageOwnerMethods.previewLabels) { [self] request, context in
-      try await admitted(context) { try await LabelCall.answer(request, isPreview: true, at: self, context) }
+      try await admitted(context) {
+        try await LabelCall.answer(request, isPreview: true, at: self, context)
+      }
     }
     router.unary(ImageOwnerMethods.remove) { [self] request, context in
-      try await admitted(context) { try await Removal.answer(request, restores: false, at: self, context) }
+      try await admitted(context) {
+        try await Removal.answer(request, restores: false, at: self, context)
+      }
     }
     router.unary(ImageOwnerMethods.restore) { [self] request, context in
-      try await admitted(context) { try await Removal.answer(request, restores: true, at: self, context) }
+      try await admitted(context) {
+        try await Removal.answer(request, restores: true, at: self, context)
+      }
     }
     router.unary(ImageOwnerMethods.importKeptOut) { [self] request, context in
-      try await admitted(context) { try await KeptOutTransfer(owner: self, context: context).store(request.parts, as: CommandID(request.command)) }
+      try await admitted(context) {
+        try await KeptOutTransfer(owner: self, context: context).store(
+          request.parts, as: CommandID(request.command))
+      }
     }
     router.unary(ImageOwnerMethods.move) { [self] request, context in
       try await admitted(context) { try await Sharing.answer(request, at: self, context) }
@@ -221,7 +232,9 @@ public final class ImageOwner: Sendable {
     }
     for act in PatientAct.allCases {
       router.unary(act.method) { [self] request, context in
-        try await admitted(context) { try await PatientActs.answer(act, request, at: self, context) }
+        try await admitted(context) {
+          try await PatientActs.answer(act, request, at: self, context)
+        }
       }
     }
     ReviewCall.register(on: &router, at: self)
@@ -247,13 +260,19 @@ public final class ImageOwner: Sendable {
       ReportText(text: try await text(ofReport: request, context))
     }
     router.unary(ImageOwnerMethods.listWaitingReports) { [self] request, context in
-      try await admitted(context) { try await WaitingReports.list(after: request.after, at: self, context) }
+      try await admitted(context) {
+        try await WaitingReports.list(after: request.after, at: self, context)
+      }
     }
     router.unary(ImageOwnerMethods.exportKeptOut) { [self] request, context in
-      try await admitted(context) { try await KeptOutTransfer(owner: self, context: context).page(after: request.after) }
+      try await admitted(context) {
+        try await KeptOutTransfer(owner: self, context: context).page(after: request.after)
+      }
     }
     router.unary(ImageOwnerMethods.findErasureSubjects) { [self] request, context in
-      try await admitted(context) { try await ErasedPatients(draft: Draft(at: self, context)).subjects(of: request) }
+      try await admitted(context) {
+        try await ErasedPatients(draft: Draft(at: self, context)).subjects(of: request)
+      }
     }
   }
 

@@ -375,8 +375,12 @@ public final class ImageUser: Sendable {
       try await link.require(call.context)
       try await link.run { try await self.settings.serve(call) }
     }
-    router.unary(ImageUserMethods.listFindings) { [self] in try await describeFindings(after: nil, $1) }
-    router.unary(ImageUserMethods.changeFinding) { [self] in try await describeFindings(after: $0.change, $1) }
+    router.unary(ImageUserMethods.listFindings) { [self] in
+      try await describeFindings(after: nil, $1)
+    }
+    router.unary(ImageUserMethods.changeFinding) { [self] in
+      try await describeFindings(after: $0.change, $1)
+    }
     DatasetService.register(on: &router, at: self)
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] call in
@@ -400,13 +404,15 @@ public final class ImageUser: Sendable {
       try await (isResearch ? pseudonymised : view(for: call.context)).getFile(request, call)
     }
     router.streaming(ImageUserMethods.listSeries) { [self] in
-      try await SeriesListing.run(.init(listing: $0.receiveMessage()), $0, at: view(for: $0.context))
+      try await SeriesListing.run(
+        .init(listing: $0.receiveMessage()), $0, at: view(for: $0.context))
     }
     router.streaming(ImageUserMethods.listPriors) { [self] in
       try await SeriesListing.run(.init(priors: $0.receiveMessage()), $0, at: view(for: $0.context))
     }
     router.streaming(ImageUserMethods.reviewQuality) { [self] in
-      try await SeriesListing.run(.init(quality: $0.receiveMessage()), $0, at: view(for: $0.context))
+      try await SeriesListing.run(
+        .init(quality: $0.receiveMessage()), $0, at: view(for: $0.context))
     }
     router.unary(ImageUserMethods.completeID) { [self] in try await view(for: $1).completeID($0, $1)
     }

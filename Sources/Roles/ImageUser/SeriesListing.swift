@@ -45,7 +45,9 @@ struct SeriesListing<Request: WireMessage> {
     quality = request.quality.map { QualityReview(key: $0.key) }
   }
 
-  static func run(_ request: ListingQuestion, _ call: ServerCall<Request, ListSeriesReply>, at user: ImageUser)
+  static func run(
+    _ request: ListingQuestion, _ call: ServerCall<Request, ListSeriesReply>, at user: ImageUser
+  )
     async throws
   {
     let site = call.context.identity.opensFiles ? nil : user.site

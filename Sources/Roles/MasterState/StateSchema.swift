@@ -11,7 +11,7 @@ struct StateSchema {
   static let version: Int64 = 18
 
   /// The steps that add tables and indexes to ``tables``, in their order. A master takes the
-  /// missing ones when it opens a state or a snapshot (docs/design/upgrades.md).
+  /// missing ones when it opens a state or a snapshot (docs/design/raft.md#levels).
   ///
   /// A step changes no fact, and adds no column: older programs insert without naming columns. They
   /// also ignore a new table, so only commands of a higher level may depend on its content.

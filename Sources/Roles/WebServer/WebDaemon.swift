@@ -47,7 +47,8 @@ extension NodeDaemon {
   }
 }
 
-/// The web server of a site (docs/design/web.md). It has no keys, and keeps no file.
+/// The web server of a site (docs/design/site.md#the-web-server). It has no keys, and keeps no
+/// file.
 private struct WebService: NodeService {
   let web: WebContext
   private let server: any HTTPListener

@@ -3,7 +3,7 @@ import Messages
 import RPC
 import SiteMessages
 
-/// What a site does while no master answers (docs/design/cache.md#without-the-masters).
+/// What a site does while no master answers (docs/design/site.md#without-the-masters).
 package enum Outage {
   /// The longest outage during which a site serves the data that it has.
   package static let longest = Duration.seconds(24 * 3600)

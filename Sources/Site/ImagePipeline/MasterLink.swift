@@ -4,7 +4,7 @@ import Messages
 import RPC
 
 /// Tracks whether a leading master answers, so that calls need not wait through an outage
-/// (docs/design/cache.md#without-the-masters).
+/// (docs/design/site.md#without-the-masters).
 public final class MasterLink: Sendable {
   private struct State {
     /// The outage that the probes have found.

@@ -7,7 +7,7 @@ import RPC
 import Similarity
 
 /// The models of an owner's or user's daemon, from the files that its configuration names
-/// (docs/design/models.md). They change only with a restart.
+/// (docs/operate/change-the-model.md#wait-for-the-new-codes). They change only with a restart.
 public struct ModelSet: Sendable {
   public let model: HashModel
   /// The pretrained encoders that compute embeddings. Without any, searches compare only

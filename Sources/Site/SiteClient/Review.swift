@@ -32,7 +32,8 @@ package struct Review: Sendable {
 
   /// Makes a change as the site's command. It returns when the change is in force.
   package func decide(_ change: ReviewChange) async throws -> ReviewReply {
-    try await ask(ImageOwnerMethods.decideReview, ReviewRequest(change: change, command: site.command.bytes))
+    try await ask(
+      ImageOwnerMethods.decideReview, ReviewRequest(change: change, command: site.command.bytes))
   }
 
   /// Returns the id of the device, series or file that begins with these digits.
@@ -49,7 +50,9 @@ package struct Review: Sendable {
     return id
   }
 
-  private func ask<Request>(_ method: Method<Request, ReviewReply>, _ request: Request) async throws -> ReviewReply {
+  private func ask<Request>(_ method: Method<Request, ReviewReply>, _ request: Request) async throws
+    -> ReviewReply
+  {
     let parts = try await site.replies(to: method, request, seconds: Self.seconds)
     guard var whole = parts.last else { throw RPCError(.internalError, "the answer is missing") }
     whole.groups = parts.flatMap(\.groups)

@@ -22,7 +22,8 @@ extension Site {
 
   /// Returns the reports that wait for their studies, the earliest first.
   package func waitingReports() async throws -> [WaitingReport] {
-    let reports = try await pages(of: ImageOwnerMethods.listWaitingReports, next: \.next).flatMap(\.reports)
+    let reports = try await pages(of: ImageOwnerMethods.listWaitingReports, next: \.next).flatMap(
+      \.reports)
     return reports.sorted { $0.receivedAtMilliseconds < $1.receivedAtMilliseconds }
   }
 
@@ -104,7 +105,8 @@ extension Site {
     async throws -> PastChanges
   {
     if plan.isEmpty { return try await changes(ImageOwnerMethods.planUndo, selection, latest) }
-    return try await changes(ImageOwnerMethods.undo, UndoRequest(selection: selection, plan: plan), latest)
+    return try await changes(
+      ImageOwnerMethods.undo, UndoRequest(selection: selection, plan: plan), latest)
   }
 
   private func changes<Request>(

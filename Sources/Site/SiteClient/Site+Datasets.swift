@@ -14,7 +14,8 @@ extension Site {
 
   /// Returns all sets, also deleted ones, or only those with cases of these subjects.
   package func datasets(of subjects: [[UInt8]] = []) async throws -> DatasetsReply {
-    let parts = try await replies(to: ImageUserMethods.listDatasets, DatasetListing(subjects: subjects))
+    let parts = try await replies(
+      to: ImageUserMethods.listDatasets, DatasetListing(subjects: subjects))
     return DatasetsReply(sets: parts.flatMap(\.sets), subjectCases: parts.flatMap(\.subjectCases))
   }
 

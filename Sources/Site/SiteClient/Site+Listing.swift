@@ -55,7 +55,10 @@ extension Site {
   ///
   /// - Parameter showsGaps: whether the caller tells its user of series that a filter by attributes
   ///   could not compare. Otherwise such an answer is refused.
-  package func list(_ request: ListSeriesRequest, with comparing: Comparing? = nil, showsGaps: Bool = false, seconds: Int = 120)
+  package func list(
+    _ request: ListSeriesRequest, with comparing: Comparing? = nil, showsGaps: Bool = false,
+    seconds: Int = 120
+  )
     async throws -> ListSeriesReply
   {
     try await listing(request, comparing, seconds: seconds) { next in
@@ -89,7 +92,8 @@ extension Site {
   ///
   /// - Returns: the last reply without its items. It says whether the list is outdated or cut.
   @discardableResult package func forEach(
-    in request: ListSeriesRequest, with comparing: Comparing? = nil, showsGaps: Bool = false, _ handle: (ListedItem.Item) -> Void
+    in request: ListSeriesRequest, with comparing: Comparing? = nil, showsGaps: Bool = false,
+    _ handle: (ListedItem.Item) -> Void
   ) async throws -> ListSeriesReply {
     let named = Set(request.ids)
     // A complete list of a large archive takes minutes.

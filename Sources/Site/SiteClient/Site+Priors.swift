@@ -69,7 +69,8 @@ extension Site {
     // The first call has brought the catalogue up to date.
     let reply = try await list(
       ListSeriesRequest(
-        withFiles: true, ids: [own] + wanted, recent: true), with: wanted.isEmpty ? nil : .levels(against: own))
+        withFiles: true, ids: [own] + wanted, recent: true),
+      with: wanted.isEmpty ? nil : .levels(against: own))
     var sides: [Comparison.Side] = []
     for item in reply.items.compactMap(\.item) {
       switch item {

@@ -17,7 +17,8 @@ struct MethodRule {
   let isRoutine: Bool
 
   init(
-    _ method: any AnyMethod, _ roles: Set<Role>, and furtherRoles: Set<Role> = [], _ action: AuditAction? = nil,
+    _ method: any AnyMethod, _ roles: Set<Role>, and furtherRoles: Set<Role> = [],
+    _ action: AuditAction? = nil,
     isRoutine: Bool = false
   ) {
     name = method.name

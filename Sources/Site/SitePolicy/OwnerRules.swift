@@ -25,25 +25,44 @@ extension MethodRule {
     .init(ImageOwnerMethods.previewLabels, [.uploader, .web], .init("previewed labels", .query)),
     .init(ImageOwnerMethods.listEntries, [.uploader], .init("listed", .query)),
     .init(ImageOwnerMethods.readReport, [.uploader], .init("read a report", .read)),
-    .init(ImageOwnerMethods.listWaitingReports, [.uploader], .init("listed waiting reports", .query)),
+    .init(
+      ImageOwnerMethods.listWaitingReports, [.uploader], .init("listed waiting reports", .query)),
     .init(ImageOwnerMethods.findErasureSubjects, [.uploader, .officer], .init("listed", .query)),
-    .init(ImageOwnerMethods.exportKeptOut, [.uploader], and: [.admin], .init("exported erasures", .security)),
-    .init(ImageOwnerMethods.importKeptOut, [.uploader], and: [.admin], .init("imported erasures", .security)),
+    .init(
+      ImageOwnerMethods.exportKeptOut, [.uploader], and: [.admin],
+      .init("exported erasures", .security)),
+    .init(
+      ImageOwnerMethods.importKeptOut, [.uploader], and: [.admin],
+      .init("imported erasures", .security)),
     .init(ImageOwnerMethods.checkBarred, [.uploader, .gateway], .init("checked", .query)),
     .init(ImageOwnerMethods.compareStudies, [.uploader, .gateway], .init("checked", .query)),
     .init(ImageOwnerMethods.checkSpool, [.gateway], .init("checked", .query)),
     .init(ImageOwnerMethods.getBucketLag, [.uploader, .gateway], isRoutine: true),
-    .init(ImageOwnerMethods.getPixelStatus, [.uploader, .reader, .researcher, .web], isRoutine: true),
+    .init(
+      ImageOwnerMethods.getPixelStatus, [.uploader, .reader, .researcher, .web], isRoutine: true),
     .init(ImageOwnerMethods.mergePatients, [.uploader, .web], .init("merged patients", .updated)),
     .init(ImageOwnerMethods.splitPatient, [.uploader, .web], .init("split a patient", .updated)),
     .init(ImageOwnerMethods.moveStudies, [.uploader, .web], .init("moved studies", .updated)),
-    .init(ImageOwnerMethods.confirmPatients, [.uploader, .web], .init("confirmed patients", .updated)),
-    .init(ImageOwnerMethods.listReviewGroups, [.uploader, .web], and: [.reader], .init("read the review", .query)),
-    .init(ImageOwnerMethods.listReviewPictures, [.uploader, .web], and: [.reader], .init("read the review", .query)),
-    .init(ImageOwnerMethods.listReviewEvents, [.uploader, .web], and: [.reader], .init("read the review", .query)),
-    .init(ImageOwnerMethods.decideReview, [.uploader, .web], and: [.reader], .init("reviewed", .updated)),
-    .init(ImageOwnerMethods.listRules, [.uploader, .officer, .auditor], .init("listed rules", .security)),
-    .init(ImageOwnerMethods.listHolds, [.uploader, .officer, .auditor], .init("listed holds", .security)),
+    .init(
+      ImageOwnerMethods.confirmPatients, [.uploader, .web], .init("confirmed patients", .updated)),
+    .init(
+      ImageOwnerMethods.listReviewGroups, [.uploader, .web], and: [.reader],
+      .init("read the review", .query)),
+    .init(
+      ImageOwnerMethods.listReviewPictures, [.uploader, .web], and: [.reader],
+      .init("read the review", .query)),
+    .init(
+      ImageOwnerMethods.listReviewEvents, [.uploader, .web], and: [.reader],
+      .init("read the review", .query)),
+    .init(
+      ImageOwnerMethods.decideReview, [.uploader, .web], and: [.reader], .init("reviewed", .updated)
+    ),
+    .init(
+      ImageOwnerMethods.listRules, [.uploader, .officer, .auditor], .init("listed rules", .security)
+    ),
+    .init(
+      ImageOwnerMethods.listHolds, [.uploader, .officer, .auditor], .init("listed holds", .security)
+    ),
     .init(ImageOwnerMethods.setRule, [.officer], .init("set a rule", .security)),
     .init(ImageOwnerMethods.removeRule, [.officer], .init("removed a rule", .security)),
     .init(ImageOwnerMethods.listDue, [.officer], .init("listed what is due", .security)),
@@ -51,12 +70,24 @@ extension MethodRule {
     .init(ImageOwnerMethods.findHolds, [.officer], .init("listed holds", .security)),
     .init(ImageOwnerMethods.placeHolds, [.officer], .init("placed holds", .security)),
     .init(ImageOwnerMethods.releaseHold, [.officer], .init("released a hold", .security)),
-    .init(ImageOwnerMethods.exportHolds, [.uploader, .officer, .auditor], and: [.admin], .init("exported holds", .security)),
-    .init(ImageOwnerMethods.importHold, [.uploader, .officer, .auditor], and: [.admin], .init("imported a hold", .security)),
-    .init(ImageOwnerMethods.importRule, [.uploader, .officer, .auditor], and: [.admin], .init("imported a rule", .security)),
+    .init(
+      ImageOwnerMethods.exportHolds, [.uploader, .officer, .auditor], and: [.admin],
+      .init("exported holds", .security)),
+    .init(
+      ImageOwnerMethods.importHold, [.uploader, .officer, .auditor], and: [.admin],
+      .init("imported a hold", .security)),
+    .init(
+      ImageOwnerMethods.importRule, [.uploader, .officer, .auditor], and: [.admin],
+      .init("imported a rule", .security)),
     .init(ImageOwnerMethods.checkUploads, [.participant], isRoutine: true),
-    .init(ImageOwnerMethods.checkExclusions, [.participant], .init("read for training", .query), isRoutine: true),
-    .init(ImageOwnerMethods.recordTraining, [.participant], .init("read for training", .query), isRoutine: true),
-    .init(ImageOwnerMethods.contributeToHead, [.participant], .init("read for training", .query), isRoutine: true),
+    .init(
+      ImageOwnerMethods.checkExclusions, [.participant], .init("read for training", .query),
+      isRoutine: true),
+    .init(
+      ImageOwnerMethods.recordTraining, [.participant], .init("read for training", .query),
+      isRoutine: true),
+    .init(
+      ImageOwnerMethods.contributeToHead, [.participant], .init("read for training", .query),
+      isRoutine: true),
   ]
 }

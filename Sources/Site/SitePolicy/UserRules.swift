@@ -23,14 +23,24 @@ extension MethodRule {
     .init(ImageUserMethods.listPriors, [.reader, .uploader, .web], .init("listed", .query)),
     .init(ImageUserMethods.reviewQuality, [.reader, .researcher, .web], .init("listed", .query)),
     .init(ImageUserMethods.getLists, [.reader, .researcher, .web], .init("read lists", .query)),
-    .init(ImageUserMethods.changeList, [.reader, .researcher, .web], .init("changed a list", .updated)),
+    .init(
+      ImageUserMethods.changeList, [.reader, .researcher, .web], .init("changed a list", .updated)),
     .init(ImageUserMethods.exportLists, [.uploader], and: [.admin], .init("read lists", .query)),
-    .init(ImageUserMethods.importList, [.uploader], and: [.admin], .init("changed a list", .updated)),
+    .init(
+      ImageUserMethods.importList, [.uploader], and: [.admin], .init("changed a list", .updated)),
     .init(ImageUserMethods.listFindings, [.reader, .web], isRoutine: true),
     .init(ImageUserMethods.changeFinding, [.reader, .web], .init("changed a finding", .updated)),
-    .init(ImageUserMethods.listDatasets, [.reader, .researcher, .officer, .web], .init("listed data sets", .query)),
-    .init(ImageUserMethods.readDataset, [.reader, .researcher, .officer, .web], .init("read a data set", .query)),
-    .init(ImageUserMethods.freezeDataset, [.reader, .researcher, .web], .init("froze a data set", .updated)),
-    .init(ImageUserMethods.deleteDataset, [.reader, .researcher, .officer, .web], .init("deleted a data set", .deleted)),
+    .init(
+      ImageUserMethods.listDatasets, [.reader, .researcher, .officer, .web],
+      .init("listed data sets", .query)),
+    .init(
+      ImageUserMethods.readDataset, [.reader, .researcher, .officer, .web],
+      .init("read a data set", .query)),
+    .init(
+      ImageUserMethods.freezeDataset, [.reader, .researcher, .web],
+      .init("froze a data set", .updated)),
+    .init(
+      ImageUserMethods.deleteDataset, [.reader, .researcher, .officer, .web],
+      .init("deleted a data set", .deleted)),
   ]
 }

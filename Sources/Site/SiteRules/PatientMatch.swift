@@ -3,7 +3,7 @@ import Cases
 import Messages
 import SiteMessages
 
-/// The rules that say which studies are of one person (docs/design/patients.md#matching).
+/// The rules that say which studies are of one person (docs/use/patients.md#matching).
 public enum PatientMatch {
   /// Whether two aliases have the same Patient ID or none, and nothing contradicts.
   public static func fits(_ one: PatientAlias, _ other: PatientAlias) -> Bool {

@@ -65,7 +65,8 @@ import Testing
     let own = try #require(Identity(cluster: "test", role: .imageOwner, node: "mo-1"))
     let methods = [ImageOwnerMethods.ownerStatus.name, SlaveCloudMethods.slaveStatus.name]
     let daemon = try Harness(
-      permissions: PermissionTable(Dictionary(uniqueKeysWithValues: methods.map { ($0, [.master]) })),
+      permissions: PermissionTable(
+        Dictionary(uniqueKeysWithValues: methods.map { ($0, [.master]) })),
       interceptors: [SiteGate(own)]
     ) { router in
       router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }

@@ -168,7 +168,8 @@ struct OwnerFixture: Sendable {
   @discardableResult
   func remove(_ id: [UInt8], restores: Bool = false) async throws -> ChangeReply {
     try await change(
-      restores ? ImageOwnerMethods.restore : ImageOwnerMethods.remove, .init(targets: [.init(name: .id(id))]))
+      restores ? ImageOwnerMethods.restore : ImageOwnerMethods.remove,
+      .init(targets: [.init(name: .id(id))]))
   }
 
   @discardableResult

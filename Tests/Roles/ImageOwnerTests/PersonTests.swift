@@ -35,7 +35,8 @@ import Testing
     -> [[UInt8]]
   {
     let request = SubjectTarget(name: name)
-    return try await (caller ?? fixture).ask(ImageOwnerMethods.findErasureSubjects, request).subjectIDs
+    return try await (caller ?? fixture).ask(ImageOwnerMethods.findErasureSubjects, request)
+      .subjectIDs
   }
 
   private func removal(of name: SubjectTarget.Name) async throws -> Reason? {

@@ -131,7 +131,9 @@ import Testing
     let right = try await fixture.store(slice(1, [.patientID: "P-2"]))
     let request = SubjectTarget(name: .patient("P-4711"))
     #expect(
-      try await fixture.ask(ImageOwnerMethods.findErasureSubjects, request).subjectIDs == [wrong.patientID])
+      try await fixture.ask(ImageOwnerMethods.findErasureSubjects, request).subjectIDs == [
+        wrong.patientID
+      ])
     try await fixture.network.erase([wrong.patientID])
     #expect(try await Array(entries().keys) == [right.fileID])
   }

@@ -33,7 +33,8 @@ import Testing
       put: put.map { CaseListEntry(fileID: $0, note: "secret") })
     edit(&request)
     return try await (channel ?? fixture.client).unary(
-      request.author.isEmpty ? ImageUserMethods.changeList : ImageUserMethods.importList, request, fixture.options
+      request.author.isEmpty ? ImageUserMethods.changeList : ImageUserMethods.importList, request,
+      fixture.options
     ).entries.map(\.fileID)
   }
 

@@ -40,7 +40,8 @@ import Testing
   private func list(_ request: ListPriorsRequest, _ fixture: UserFixture) async throws
     -> [SeriesEntry]
   {
-    try await fixture.client.replies(ImageUserMethods.listPriors, request).flatMap(\.items).compactMap(\.series)
+    try await fixture.client.replies(ImageUserMethods.listPriors, request).flatMap(\.items)
+      .compactMap(\.series)
   }
 
   @Test func aListingNamesThePriorsOfTheSamePatientOnly() async throws {
@@ -57,7 +58,8 @@ import Testing
     let fixture = try UserFixture()
     let earlier = try await store(fixture, patient: 1, year: 2024, origin: -437, isFeetFirst: true)
     let current = try await id(store(fixture, patient: 1, year: 2026), fixture)
-    let request = ListPriorsRequest(listing: .init(ids: [try await id(earlier, fixture)]), levelsAgainst: current)
+    let request = ListPriorsRequest(
+      listing: .init(ids: [try await id(earlier, fixture)]), levelsAgainst: current)
     let level = try #require(await list(request, fixture).first?.level)
     #expect(abs(level.millimetres + 437) <= 3 && level.basis == .descriptors)
   }
@@ -67,7 +69,8 @@ import Testing
     let stranger = try await id(store(fixture, patient: 2, year: 2024), fixture)
     let current = try await id(store(fixture, patient: 1, year: 2026), fixture)
     let refusal = await refusalOf {
-      _ = try await list(ListPriorsRequest(listing: .init(ids: [stranger]), levelsAgainst: current), fixture)
+      _ = try await list(
+        ListPriorsRequest(listing: .init(ids: [stranger]), levelsAgainst: current), fixture)
     }
     #expect(refusal?.message.contains("different patients") == true)
   }

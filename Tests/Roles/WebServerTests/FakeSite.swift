@@ -90,7 +90,9 @@ final class FakeSite: Sendable {
     }
   }
 
-  private func undo<Request>(_ plan: [UInt8], _ call: ServerCall<Request, HistoryReply>) async throws {
+  private func undo<Request>(_ plan: [UInt8], _ call: ServerCall<Request, HistoryReply>)
+    async throws
+  {
     state.withLock { $0.undoPlans.append(plan) }
     let changes = state.withLock { $0.changes }
     for entry in changes { try await call.send(HistoryReply(entries: [entry], plan: sha256([1]))) }

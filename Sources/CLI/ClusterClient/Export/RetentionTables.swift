@@ -146,9 +146,9 @@ extension RetentionTables {
   ///
   /// - Parameter files: all files of the site.
   package init(at site: Site, of files: [FileEntry]) async throws {
-      self.init(
-        holds: try await site.retention(.exportHolds(HoldExport())).holds,
-        rules: try await site.retention(.listRules).rules)
+    self.init(
+      holds: try await site.retention(.exportHolds(HoldExport())).holds,
+      rules: try await site.retention(.listRules).rules)
     if holdsByID.isEmpty { return }
     let covered = try await site.holdIDs(over: files.map(\.studyID))
     add(files) { covered[$0] ?? [] }

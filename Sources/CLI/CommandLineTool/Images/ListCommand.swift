@@ -197,7 +197,8 @@ struct ListCommand: ClusterCommand {
     var listed = Listed()
     for part in ids.isEmpty ? [[]] : ids.calls() {
       request.ids = part
-      let end = try await user.forEach(in: request, with: priors ? .priors : nil, showsGaps: true) { [request] item in
+      let end = try await user.forEach(in: request, with: priors ? .priors : nil, showsGaps: true) {
+        [request] item in
         switch item {
         case .file(let file): add(file, to: &listed, output)
         case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)

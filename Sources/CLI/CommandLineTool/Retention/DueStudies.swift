@@ -6,7 +6,8 @@ import SiteClient
 import SiteMessages
 import Terminal
 
-/// The studies that one decision erases, and their orders (docs/design/retention.md#the-erasure).
+/// The studies that one decision erases, and their orders
+/// (docs/operate/retention.md#erase-what-is-due).
 struct DueStudies {
   /// The due studies, sorted by the day on which they became due, the earliest first.
   let studies: [StudyRetention]

@@ -1,5 +1,5 @@
 /// The clock, disk, random bytes and threads that a node uses, which tests and simulations can
-/// replace (`docs/design/daemons.md#the-runtime`).
+/// replace (`docs/design/rpc.md#the-runtime`).
 ///
 /// A runtime is passed in once, with ``run(_:)``. All tasks, blocking jobs and event loops that
 /// start from there inherit it, so nodes in one process can each have their own. Programs pass

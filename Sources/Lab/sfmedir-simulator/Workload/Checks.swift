@@ -40,7 +40,7 @@ struct Checks {
   /// Requests the frame or thumbnail of a slice at a site, and checks the pixels and the access. A
   /// frame does not state its age, so access is judged only at another site than the case's own.
   ///
-  /// - Parameter mayLag: whether the answer may be 5 s old (docs/design/cache.md#uses).
+  /// - Parameter mayLag: whether the answer may be 5 s old (docs/design/site.md#the-cache).
   func view(slice: Int, of number: Int, at site: String, asThumbnail: Bool, mayLag: Bool = true)
     async
   {

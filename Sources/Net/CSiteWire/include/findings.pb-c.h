@@ -35,7 +35,8 @@ struct  Sfmedir__V1__FindingDefinition
    */
   char *name;
   /*
-   * The search, as in SeriesFilter.text. Empty for a finding of a starter list that is switched off.
+   * The search, as in SeriesFilter.text. Empty for a finding of a starter list that is switched
+   * off.
    */
   char *words;
   /*
@@ -53,8 +54,8 @@ struct  Sfmedir__V1__FindingDefinition
 
 
 /*
- * The value of the setting with the findings that a site's readers have saved. Web servers read each
- * setting as a WebState, so this message must not use the numbers of that one.
+ * The value of the setting with the findings that a site's readers have saved. Web servers read
+ * each setting as a WebState, so this message must not use the numbers of that one.
  */
 struct  Sfmedir__V1__SavedFindings
 {

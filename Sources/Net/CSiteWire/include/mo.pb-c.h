@@ -148,7 +148,7 @@ struct  Sfmedir__V1__DicomAttributes
 
 
 /*
- * The values of one searchable attribute (docs/design/catalogue.md#attributes).
+ * The values of one searchable attribute (docs/design/site.md#the-index).
  */
 struct  Sfmedir__V1__AttributeValues
 {
@@ -228,9 +228,9 @@ struct  Sfmedir__V1__ObjectSummary
 
 
 /*
- * Where slices lie in the patient (docs/design/geometry.md): a file, its frames, or the files of an
- * object. Each list has the differences between successive slices (the first from 0) in zigzag
- * coding, without the zeros at its end.
+ * Where slices lie in the patient (docs/reference/pictures.md#the-order-of-slices): a file, its
+ * frames, or the files of an object. Each list has the differences between successive slices (the
+ * first from 0) in zigzag coding, without the zeros at its end.
  */
 struct  Sfmedir__V1__SlicePlaces
 {
@@ -1913,7 +1913,8 @@ struct  Sfmedir__V1__KeptOutImport
 
 
 /*
- * What a user's daemon has learned from the labels of one key (docs/design/heads.md).
+ * What a user's daemon has learned from the labels of one key
+ * (docs/design/search.md#learning-from-labels).
  */
 struct  Sfmedir__V1__HeadStatus
 {
@@ -2152,7 +2153,8 @@ struct  Sfmedir__V1__ExclusionQuestion
 
 
 /*
- * A question about the stored pictures for a head of several sites (docs/design/heads.md).
+ * A question about the stored pictures for a head of several sites
+ * (docs/design/search.md#learning-from-labels).
  */
 struct  Sfmedir__V1__HeadQuestion
 {

@@ -106,7 +106,7 @@ typedef enum _Sfmedir__V1__UnpackStep {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__UNPACK_STEP)
 } Sfmedir__V1__UnpackStep;
 /*
- * What a reader does with the bulk of a PixelJob (docs/design/pixels.md).
+ * What a reader does with the bulk of a PixelJob (docs/use/review.md#the-check-of-pixels).
  */
 typedef enum _Sfmedir__V1__PixelTask {
   SFMEDIR__V1__PIXEL_TASK__PIXEL_TASK_UNSPECIFIED = 0,

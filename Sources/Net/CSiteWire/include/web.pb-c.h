@@ -200,7 +200,7 @@ struct  Sfmedir__V1__AdmitRequest
 
 
 /*
- * What a study link opens, and how its code is checked (docs/design/handover.md).
+ * What a study link opens, and how its code is checked (docs/use/handover.md).
  */
 struct  Sfmedir__V1__StudyLink
 {

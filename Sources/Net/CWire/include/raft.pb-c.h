@@ -392,7 +392,7 @@ struct  Sfmedir__V1__RemoveSlave
 
 /*
  * A log command that permits the commands of a higher level from now on
- * (docs/design/upgrades.md#levels).
+ * (docs/design/raft.md#levels).
  */
 struct  Sfmedir__V1__RaiseLevel
 {
@@ -474,7 +474,8 @@ struct  Sfmedir__V1__ContinueCheckpoint
 
 /*
  * A log command that advances the cluster's running time, by which removed files and former
- * versions expire. That time passes only while the cluster has a leader (docs/design/clocks.md).
+ * versions expire. That time passes only while the cluster has a leader
+ * (docs/design/archive.md#11-time).
  */
 struct  Sfmedir__V1__Tick
 {

@@ -141,7 +141,7 @@ struct  Sfmedir__V1__MemberRecord
 
 /*
  * An entry of the directory, which says where the daemons can be called
- * (docs/design/installation.md#the-directory).
+ * (docs/design/trust.md#the-directory).
  */
 struct  Sfmedir__V1__NodeAddress
 {

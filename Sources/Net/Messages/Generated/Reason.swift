@@ -267,7 +267,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case badChange = "BadChange"
   /// the new term is not above that of the log
   case badTerm = "BadTerm"
-  /// a new node failed the leader's [checks](../docs/design/membership.md#changes-of-voters)
+  /// a new node failed the leader's [checks](../docs/design/raft.md#changes-of-voters)
   case cannotJoin = "CannotJoin"
   /// the request needs a higher level of the cluster
   case levelTooLow = "LevelTooLow"

@@ -5,8 +5,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-// Finds text in pictures with PP-OCR's networks, which OpenCV runs (docs/design/pixels.md). No file
-// is read, no thread starts, and no exception leaves these functions.
+// Finds text in pictures with PP-OCR's networks, which OpenCV runs
+// (docs/use/review.md#the-check-of-pixels). No file is read, no thread starts, and no exception
+// leaves these functions.
 
 #ifdef __cplusplus
 extern "C" {

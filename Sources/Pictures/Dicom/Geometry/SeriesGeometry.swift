@@ -1,5 +1,5 @@
-/// The arrangement of a series in space (docs/design/geometry.md): the order of its slices, its
-/// middle, its volumes, and the key slices that represent it in searches.
+/// The arrangement of a series in space (docs/reference/pictures.md#the-order-of-slices): the order
+/// of its slices, its middle, its volumes, and the key slices that represent it in searches.
 ///
 /// A slice is a file or a frame. A volume is a set of parallel slices at different positions, such
 /// as one phase of a contrast scan. All results are indices into the array of ``SlicePlace`` values

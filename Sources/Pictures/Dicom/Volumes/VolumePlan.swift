@@ -1,4 +1,4 @@
-/// The arrangement of a series as arrays of voxels (docs/design/geometry.md#arrays).
+/// The arrangement of a series as arrays of voxels (docs/use/volumes.md#irregular-series).
 package struct VolumePlan: Sendable {
   /// The stacks of the series. The largest one that is no localizer comes first.
   package let stacks: [VolumeStack]

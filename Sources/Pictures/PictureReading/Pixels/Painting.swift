@@ -6,7 +6,8 @@ import SiteMessages
 
 extension ReaderPool {
   /// Returns a copy of a pseudonymised DICOM, PNG or JPEG file in which each box has one colour
-  /// (docs/design/pixels.md). Throws ``Unreadable`` if this file cannot be painted.
+  /// (docs/use/review.md#the-check-of-pixels). Throws ``Unreadable`` if this file cannot be
+  /// painted.
   ///
   /// - Parameter caller: the member for whom the job runs; nil for the daemon's own jobs.
   public func paint(_ file: [UInt8], boxes: [ReviewBox], for caller: Identity?) async throws

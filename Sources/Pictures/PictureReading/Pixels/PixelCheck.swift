@@ -3,8 +3,8 @@ import Imaging
 import Messages
 import SiteMessages
 
-/// Looks for text and heads in the files of one series (docs/design/pixels.md). Confined processes
-/// of low priority do the work, outside the queues of uploads.
+/// Looks for text and heads in the files of one series (docs/use/review.md#the-check-of-pixels).
+/// Confined processes of low priority do the work, outside the queues of uploads.
 ///
 /// Its methods throw only if the machine fails. A fault of a file becomes that file's finding.
 public struct PixelCheck: Sendable {

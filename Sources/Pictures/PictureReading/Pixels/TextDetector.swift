@@ -2,8 +2,8 @@ import Base
 import Processes
 import RPC
 
-/// The weights of the text detector (docs/design/pixels.md). Daemons only hold these files; the
-/// confined process `sfmedir-detector` runs them.
+/// The weights of the text detector (docs/use/review.md#the-check-of-pixels). Daemons only hold
+/// these files; the confined process `sfmedir-detector` runs them.
 public struct TextDetector: Sendable {
   /// The names of the ONNX files of PP-OCR's detector and recognizer in their folder.
   public static let fileNames = ["ch_PP-OCRv4_det_infer.onnx", "ch_PP-OCRv4_rec_infer.onnx"]

@@ -3,8 +3,8 @@ import Glibc
 import Processes
 import RPC
 
-/// Unpacks archives and compressed files in confined readers (docs/design/reader.md). Copies of a
-/// value share their readers.
+/// Unpacks archives and compressed files in confined readers
+/// (docs/design/site.md#the-confined-reader). Copies of a value share their readers.
 public struct Unpacker: Sendable {
   /// One file of an unpacked archive: its path, and its content or why it cannot be unpacked.
   public struct Entry: Sendable {

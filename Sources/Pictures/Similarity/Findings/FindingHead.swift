@@ -1,5 +1,5 @@
 /// A head that says which findings are plausible for a picture of one kind. A picture can have any
-/// number of them (docs/design/findings.md).
+/// number of them (docs/design/search.md#learning-from-reports).
 public struct FindingHead: Sendable {
   /// The output of a pooled head for one finding, which competes with the site's own.
   public struct Pooled: Sendable {

@@ -1,8 +1,8 @@
 import COpenBLAS
 
 /// The sums over pictures from which a head of findings is fitted, by a ridge regression with one
-/// output for each finding (docs/design/findings.md). The sums of several sets of pictures add up
-/// to those of their union.
+/// output for each finding (docs/design/search.md#learning-from-reports). The sums of several sets
+/// of pictures add up to those of their union.
 public struct FindingSums: Sendable {
   private static let size = Embedding.count
   /// The penalty, relative to the variance of the embeddings. It is far above that of a head of

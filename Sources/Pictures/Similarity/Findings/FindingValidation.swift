@@ -1,5 +1,5 @@
 /// How well a head predicts one finding for patients that it has not seen
-/// (docs/design/findings.md#validation).
+/// (docs/design/search.md#validation).
 public struct FindingValidation: Sendable, Equatable {
   /// The reason why searches do not offer a finding.
   public enum Obstacle: String, Sendable {

@@ -1,5 +1,5 @@
 /// Arranges a list of results like a differential diagnosis: it divides the list's places among the
-/// plausible values of a label (docs/design/heads.md).
+/// plausible values of a label (docs/design/search.md#learning-from-labels).
 public struct Differential<Case> {
   /// The facts about a case that decide its place in a list of results that is grouped by a label.
   public struct Facts {

@@ -1,5 +1,5 @@
 /// A classifier that is learned from the labels of one key. It says which of the key's values are
-/// plausible for a picture (docs/design/heads.md).
+/// plausible for a picture (docs/design/search.md#learning-from-labels).
 public struct Head: Sendable {
   /// The error that too few patients have labels to learn a head.
   public struct TooFewLabels: Error, Sendable, CustomStringConvertible {

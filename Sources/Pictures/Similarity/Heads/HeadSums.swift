@@ -18,8 +18,8 @@ public struct LabelledPicture: Sendable {
 }
 
 /// The sums over labelled pictures from which a head is fitted, by a ridge regression from
-/// embeddings to classes (docs/design/heads.md). Adding the sums of several sets of pictures gives
-/// those of their union.
+/// embeddings to classes (docs/design/search.md#learning-from-labels). Adding the sums of several
+/// sets of pictures gives those of their union.
 public struct HeadSums: Sendable {
   private static let size = Embedding.count
   /// The penalty, relative to the variance within a class. The total variance would be too large if

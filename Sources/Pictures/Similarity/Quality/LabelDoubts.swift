@@ -2,7 +2,7 @@ import COpenBLAS
 import Glibc
 
 /// How likely the label of each case is wrong, judged by the cases of other patients
-/// (docs/design/quality.md).
+/// (docs/design/search.md#doubtful-labels).
 package struct LabelDoubts: Sendable {
   package struct Verdict: Sendable {
     /// The probability that the case's label is wrong.

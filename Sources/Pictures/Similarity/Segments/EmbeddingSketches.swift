@@ -2,7 +2,7 @@ import CKernels
 import COpenBLAS
 
 /// 48 bytes in place of each embedding of a segment: its first 47 principal components, and the
-/// length of the rest (docs/design/catalogue.md#two-stages).
+/// length of the rest (docs/design/site.md#the-index).
 struct EmbeddingSketches: Sendable {
   /// A query in the coordinates of these sketches.
   struct Probe {

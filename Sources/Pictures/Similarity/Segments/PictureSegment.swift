@@ -2,8 +2,8 @@ import Base
 import CKernels
 
 /// A part of the search index that is saved as one file: the descriptors and sketches of up to
-/// 4,096 pictures (docs/design/catalogue.md). All pictures of an object are in the same segment.
-/// Once it is built, pictures can only be marked as removed.
+/// 4,096 pictures (docs/design/site.md#the-index). All pictures of an object are in the same
+/// segment. Once it is built, pictures can only be marked as removed.
 public struct PictureSegment: Sendable {
   /// The consecutive pictures of one object in a segment of the search index.
   public struct Run: Sendable {

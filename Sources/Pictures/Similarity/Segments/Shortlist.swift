@@ -2,7 +2,7 @@ import CKernels
 
 /// The first stage of a search. It scans the descriptors and sketches in the segments of the search
 /// index, and selects the pictures that may be nearest, so that only their full embeddings must be
-/// read (docs/design/catalogue.md#two-stages).
+/// read (docs/design/site.md#the-index).
 public struct Shortlist {
   /// The sizes of the first stage of a search: how many blocks of 16 stored pictures it examines
   /// closely, and how many pictures it passes on as candidates for each ranking (by descriptors

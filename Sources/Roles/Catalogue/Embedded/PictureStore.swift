@@ -5,7 +5,7 @@ import RPC
 import Similarity
 
 /// The pictures of an embedded index. The recent ones are wholly in memory, and all others in
-/// segments (docs/design/catalogue.md).
+/// segments (docs/design/site.md#the-index).
 ///
 /// If no segment can be written, more pictures stay in memory. One thread makes all calls.
 final class PictureStore {

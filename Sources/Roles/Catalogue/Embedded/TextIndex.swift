@@ -4,7 +4,7 @@ import Similarity
 import Words
 
 /// Two FTS5 indexes: the facets and descriptions of each series, and the reports that several
-/// series of one date share (docs/design/catalogue.md#words).
+/// series of one date share (docs/design/site.md#the-index).
 ///
 /// The row id of a series is its ``SeriesPosition``. That of reports has the same upper half, so
 /// both indexes can be searched for a span of dates.

@@ -7,7 +7,7 @@ import Keys
 import Messages
 
 /// The folder in which a user's daemon saves its index if that is not in PostgreSQL. It has a copy
-/// of the index (the checkpoint) and the later changes (docs/design/catalogue.md#the-folder). Calls
+/// of the index (the checkpoint) and the later changes (docs/design/site.md#the-index). Calls
 /// block on the disk.
 ///
 /// A sealed file, the manifest, lists the files of the checkpoint, and only it has their encryption

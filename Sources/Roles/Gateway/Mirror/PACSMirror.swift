@@ -3,7 +3,7 @@ import Messages
 import RPC
 import SiteMessages
 
-/// Keeps the archive equal to one PACS (docs/design/mirror.md#rounds).
+/// Keeps the archive equal to one PACS (docs/operate/mirror.md#what-is-compared).
 ///
 /// It has two jobs, so that a long round over the past does not delay new studies.
 final class PACSMirror: Sendable {

@@ -11,7 +11,9 @@ struct LabelCall {
   private let isPreview: Bool
   private let draft: Draft
 
-  static func answer(_ request: LabelRequest, isPreview: Bool, at owner: ImageOwner, _ context: CallContext)
+  static func answer(
+    _ request: LabelRequest, isPreview: Bool, at owner: ImageOwner, _ context: CallContext
+  )
     async throws -> ChangeReply
   {
     let changes = request.changes

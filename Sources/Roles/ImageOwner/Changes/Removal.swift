@@ -11,7 +11,9 @@ struct Removal {
   private let command: CommandID
   private var reached: [[UInt8]] = []
 
-  static func answer(_ request: RemoveRequest, restores: Bool, at owner: ImageOwner, _ context: CallContext)
+  static func answer(
+    _ request: RemoveRequest, restores: Bool, at owner: ImageOwner, _ context: CallContext
+  )
     async throws -> ChangeReply
   {
     let committer = Committer(
@@ -25,7 +27,9 @@ struct Removal {
     }
   }
 
-  private mutating func plan(_ request: RemoveRequest, restores: Bool) async throws -> [TargetOutcome] {
+  private mutating func plan(_ request: RemoveRequest, restores: Bool) async throws
+    -> [TargetOutcome]
+  {
     var resolutions = try await TargetResolver(draft).resolve(request.targets, .everything)
     if restores {
       let removed = resolutions.flatMap { (try? $0.get()) ?? [] }.flatMap(lastRemoval)

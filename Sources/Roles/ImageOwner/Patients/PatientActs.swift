@@ -16,7 +16,10 @@ struct PatientActs {
   static let studiesAtOnce = 500
   private static let patientsAtOnce = 32
 
-  static func answer(_ act: PatientAct, _ request: ChangePatientsRequest, at owner: ImageOwner, _ context: CallContext)
+  static func answer(
+    _ act: PatientAct, _ request: ChangePatientsRequest, at owner: ImageOwner,
+    _ context: CallContext
+  )
     async throws -> ChangeReply
   {
     let needsTarget = [.merge, .move].contains(act)

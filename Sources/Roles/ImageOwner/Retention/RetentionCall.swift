@@ -27,8 +27,11 @@ struct RetentionCall {
       router.streaming(method) { call in
         let request = try await call.receiveMessage()
         try await owner.admitted(call.context) {
-          let committer = Committer(.retain, id: CommandID(command(request)), at: owner, call.context)
-          let retention = Self(context: call.context, send: { try await call.send($0) }, owner: owner, committer: committer)
+          let committer = Committer(
+            .retain, id: CommandID(command(request)), at: owner, call.context)
+          let retention = Self(
+            context: call.context, send: { try await call.send($0) }, owner: owner,
+            committer: committer)
           try await answer(retention, request)
         }
       }
@@ -102,7 +105,8 @@ struct RetentionCall {
       throw RPCError(.invalidArgument, "a call names at most \(RowLimits.targets) studies")
     }
     if studies.isEmpty {
-      return try await send(holds: draft.loadRows(of: LegalHold.rowType).map(draft.holdWithPatientIDs))
+      return try await send(
+        holds: draft.loadRows(of: LegalHold.rowType).map(draft.holdWithPatientIDs))
     }
     try await draft.load([], .samples, typed: [DateAnchor.row.id])
     let covered = try await draft.holds(under: studies).map {

@@ -58,12 +58,12 @@ struct ReviewCall {
   private func overview(samples: Int) async throws -> ReviewReply {
     let pictures = ReviewPictures(owner: owner, context: context)
     var decisions: [ReviewDecision] = []
-      try await owner.forEach(ReviewDecision.self, context) {
-        if [.device, .diagnosis].contains($0.scope) { decisions.append($0) }
-      }
-      return try await ReviewReply(
-        groups: pictures.groups(samples: min(samples, 16), decisions: decisions),
-        diagnoses: ReviewDiagnoses(owner: owner, context: context).all(decisions: decisions))
+    try await owner.forEach(ReviewDecision.self, context) {
+      if [.device, .diagnosis].contains($0.scope) { decisions.append($0) }
+    }
+    return try await ReviewReply(
+      groups: pictures.groups(samples: min(samples, 16), decisions: decisions),
+      diagnoses: ReviewDiagnoses(owner: owner, context: context).all(decisions: decisions))
   }
 
   /// Returns the latest changes of the decisions that exist.

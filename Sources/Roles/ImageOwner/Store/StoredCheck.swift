@@ -28,7 +28,9 @@ struct StoredCheck {
     }
     add(ImageOwnerMethods.checkFiles) { try await $0.files($1) }
     add(ImageOwnerMethods.checkInstances) { try await $0.instances($1) }
-    add(ImageOwnerMethods.checkSpool) { try await SpoolSupport(draft: $0.draft, question: $1).answer() }
+    add(ImageOwnerMethods.checkSpool) {
+      try await SpoolSupport(draft: $0.draft, question: $1).answer()
+    }
     add(ImageOwnerMethods.checkBarred) {
       CheckBarredReply(studies: try await ErasureRule.barred(among: $1.studies, in: $0.draft))
     }

@@ -175,7 +175,8 @@ struct DatasetSelection: Sendable {
     var files: [FileEntry] = []
     var permits: [[UInt8]: Permit] = [:]
     if set.pseudonymised {
-      let reader = SeriesContents.Reader(request: ListingQuestion(listing: ListSeriesRequest(purpose: .research)), view: view)
+      let reader = SeriesContents.Reader(
+        request: ListingQuestion(listing: ListSeriesRequest(purpose: .research)), view: view)
       let verdicts = try await reader.contents(of: slice.series, number: slice.seriesNumber)
         .verdicts
       for (entry, verdict) in verdicts {

@@ -22,7 +22,8 @@ struct DatasetService {
 
   private var person: Identity { context.identity }
 
-  private init<Request>(_ call: ServerCall<Request, DatasetsReply>, at user: ImageUser) async throws {
+  private init<Request>(_ call: ServerCall<Request, DatasetsReply>, at user: ImageUser) async throws
+  {
     try await user.link.require(call.context)
     self.user = user
     context = call.context

@@ -19,7 +19,9 @@ struct ListService {
       try await user.link.require(call.context)
       let view = try await catalogue(call.context, forSite: true)
       call.context.audit(detail: "all lists of the site")
-      for list in try await user.lists.all(call.context) { try await call.send(shown(list, in: view)) }
+      for list in try await user.lists.all(call.context) {
+        try await call.send(shown(list, in: view))
+      }
     }
   }
 
@@ -31,7 +33,7 @@ struct ListService {
     var lists: [CaseList]
     if request.listID.isEmpty {
       lists = try await user.lists.all(context)
-        lists.removeAll { !$0.isBy(context.identity.author) }
+      lists.removeAll { !$0.isBy(context.identity.author) }
     } else {
       lists = [try await user.lists.list(CaseLists.id(request.listID), context)]
       context.audit(detail: "list \(request.listID.hex)")
@@ -39,7 +41,8 @@ struct ListService {
     for list in lists { try await call.send(shown(list, in: view)) }
   }
 
-  private func change(_ request: ChangeListRequest, forSite: Bool, _ context: CallContext) async throws -> CaseList
+  private func change(_ request: ChangeListRequest, forSite: Bool, _ context: CallContext)
+    async throws -> CaseList
   {
     guard request.put.count <= CaseLists.maximumEntries else { throw Self.full }
     try await user.link.require(context)

@@ -2,7 +2,7 @@ import Enrollment
 import Messages
 import RPC
 
-/// The addresses of the daemons (docs/design/installation.md#the-directory).
+/// The addresses of the daemons (docs/design/trust.md#the-directory).
 extension KeyStoreContents {
   var directory: [NodeAddress] {
     let daemons = state.members.filter {

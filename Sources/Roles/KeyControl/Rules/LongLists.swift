@@ -4,7 +4,7 @@ import Messages
 import RPC
 
 /// An officer's request to erase a list of due studies that takes several orders
-/// (docs/design/retention.md#long-lists).
+/// (docs/operate/retention.md#erase-what-is-due).
 struct LongListRequest {
   /// The orders without their numbers, times, signers and signatures.
   let orders: [ErasureOrder]

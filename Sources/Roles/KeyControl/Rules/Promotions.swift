@@ -8,7 +8,7 @@ extension Promotion {
   fileprivate var signedBytes: [UInt8] { Array("sfmedir-promotion-1\n\(term)".utf8) }
 }
 
-/// Which of several key control entities makes changes (docs/design/installation.md#the-standby).
+/// Which of several key control entities makes changes (docs/design/trust.md#the-standby).
 extension KeyStoreContents {
   var term: UInt64 { state.promotion?.term ?? 0 }
   /// Whether the cluster has had a standby.

@@ -3,7 +3,7 @@ import Enrollment
 import RPC
 
 /// Stops a primary KCE from making keys while a standby may have replaced it. The new primary would
-/// lack such a key, and only a restore resolves that (docs/design/installation.md#the-standby).
+/// lack such a key, and only a restore resolves that (docs/design/trust.md#the-standby).
 final class PrimaryLease: Sendable {
   /// Daemons report each second. A voter needs longer than this to give up on a silent primary and
   /// to support a promotion.

@@ -7,7 +7,7 @@ import RPC
 import Raft
 
 /// Calls that list and change the voters, and raise the cluster's level
-/// (docs/design/membership.md, docs/design/upgrades.md).
+/// (docs/design/raft.md#changes-of-voters, docs/design/raft.md#levels).
 struct VoterCalls: Sendable {
   let node: String
   let configuration: MasterConfiguration

@@ -6,7 +6,7 @@ import RPC
 import Raft
 
 /// Adds the slaves and voters to the log that officers have admitted, and that have announced a
-/// public address (docs/design/installation.md#growing).
+/// public address (docs/design/raft.md#changes-of-voters).
 struct Newcomers: Sendable {
   let roster: RosterCalls
   let voters: VoterCalls

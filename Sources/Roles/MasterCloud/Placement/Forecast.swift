@@ -3,7 +3,7 @@ import MasterState
 import Messages
 
 /// Measures how fast the archive grows, and says when each slave will be full
-/// (docs/design/retention.md#the-forecast).
+/// (docs/operate/sizing.md#see-when-the-slaves-will-be-full).
 struct Forecast: Sendable {
   /// What the worker and the calls share.
   struct Memory: Sendable {

@@ -5,7 +5,7 @@ import RPC
 import Shadows
 
 /// Stores several small objects in step, so that they share their log entries and one call to each
-/// slave (docs/design/data-flow.md#group-commit).
+/// slave (docs/design/archive.md#4-commits-and-history).
 ///
 /// Each object gets one attempt. If that fails, its owner sends it alone, and so gets the retries
 /// and the errors of ``UploadPipeline``.

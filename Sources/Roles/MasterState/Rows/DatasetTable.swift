@@ -3,7 +3,7 @@ import Messages
 import RPC
 import SQLite
 
-/// Finds the files that the data sets of one site keep (docs/design/datasets.md).
+/// Finds the files that the data sets of one site keep (docs/use/datasets.md).
 package struct DatasetTable: StateTable {
   package let database: Database
   let site: String

@@ -2,7 +2,7 @@ import Base
 import Messages
 import SQLite
 
-/// Finds the legal holds that cover the objects of one site (docs/design/retention.md).
+/// Finds the legal holds that cover the objects of one site (docs/operate/retention.md).
 ///
 /// It remembers what it has read, so it serves one command or one read of the state.
 package final class HoldTable: StateTable {

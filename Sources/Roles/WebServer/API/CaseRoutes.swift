@@ -29,7 +29,7 @@ struct CaseRoutes {
         filter: try parameters.filter(),
         limit: UInt32(try parameters.number("limit", in: 1...(withFeatures ? 50 : 500)) ?? 50),
         withCounts: wantsCounts, withFeatures: withFeatures, cursor: cursor, withApart: withApart),
- with: try parameters.flag("priors") ? .priors : nil,
+      with: try parameters.flag("priors") ? .priors : nil,
       showsGaps: true)
     var json: JSONObject = [
       "cases": .list(reply.series.map { CaseSummary($0).json(at: context.web) }),

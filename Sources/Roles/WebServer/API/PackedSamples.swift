@@ -7,7 +7,7 @@ import RPC
 import SiteMessages
 
 /// Sends the samples of a frame compressed, in a form that a browser unpacks quickly
-/// (docs/design/web.md#compressed-slices).
+/// (docs/reference/http-api.md#compressed-slices).
 struct PackedSamples {
   /// The media type of 16-bit samples as the two byte planes of their differences.
   static let planesType = "application/vnd.sfmedir.planes"

@@ -22,7 +22,8 @@ struct QualityRoutes {
     guard ids.isEmpty || Parameters.filters.allSatisfy({ parameters.all($0).isEmpty }) else {
       throw Problem(400, "Give either cases or filters.")
     }
-    let (rows, summary) = try await context.site.quality(QualityRequest(key: key, ids: ids, filter: try parameters.filter()))
+    let (rows, summary) = try await context.site.quality(
+      QualityRequest(key: key, ids: ids, filter: try parameters.filter()))
     return HTTPResponse(json: [
       "key": .string(key), "series": JSONValue(summary.series),
       "unembedded": JSONValue(summary.unembedded), "compared": JSONValue(summary.compared),

@@ -5,7 +5,7 @@ import SiteClient
 import SiteMessages
 
 /// Checks the codes of study links, and bounds wrong ones for the whole site
-/// (docs/design/handover.md#guessed-codes).
+/// (docs/design/site.md#the-web-server).
 struct LinkCodes {
   enum Verdict: Equatable {
     case right

@@ -6,7 +6,7 @@ import RPC
 import SiteClient
 import SiteMessages
 
-/// The only routes that a study link opens (docs/design/handover.md#links).
+/// The only routes that a study link opens (docs/design/site.md#the-web-server).
 ///
 /// No other route accepts a link's secret or its cookie. These routes call the daemons as the
 /// link's maker, and pass on only what belongs to the link's study.

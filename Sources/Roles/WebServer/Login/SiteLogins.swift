@@ -6,7 +6,7 @@ import SiteClient
 import SiteMessages
 
 /// Keeps tokens, the provider and revocations in the settings of the site, so that all its web
-/// servers have them. The ``LoginStore`` is their cache (docs/design/web.md#logins).
+/// servers have them. The ``LoginStore`` is their cache (docs/design/site.md#the-web-server).
 final class SiteLogins: Sendable {
   static let refreshInterval = Duration.seconds(5)
   /// The greatest age of a cache that admits tokens. Another server may have revoked a token since.

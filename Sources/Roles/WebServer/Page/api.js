@@ -1,7 +1,7 @@
 // The HTTP API (openapi.yaml).
 import { atAnyServer, serverInUse } from "/servers.js";
 
-// docs/design/web.md#trying-again
+// docs/reference/http-api.md#trying-again
 const BUSY = [408, 429, 500, 502, 503, 504];
 
 export class Problem extends Error {

@@ -1,5 +1,5 @@
 // Finds a marked place of one series in another one, by the correlation of its surroundings
-// (docs/design/priors.md#find-in-prior).
+// (docs/use/priors.md#keep-a-measurement-and-find-it-in-the-prior).
 import { areComparable } from "./levels.js";
 import { values } from "./stack.js";
 

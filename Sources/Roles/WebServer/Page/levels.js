@@ -1,4 +1,5 @@
-// The levels of slices: their distances from the patient's origin (docs/design/priors.md#levels).
+// The levels of slices: their distances from the patient's origin
+// (docs/design/search.md#the-level-in-a-prior).
 
 /**
  * @typedef {{millimetres: number, normal: number[]}} Level

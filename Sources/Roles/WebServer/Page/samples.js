@@ -1,4 +1,5 @@
-// The samples of a frame, which the server may send compressed (docs/design/web.md).
+// The samples of a frame, which the server may send compressed
+// (docs/design/site.md#the-web-server).
 
 const PLANES = "application/vnd.sfmedir.planes";
 export const SAMPLE_TYPES = `${PLANES}, application/octet-stream`;

@@ -1,4 +1,5 @@
-// Sends requests to a web server of the site that answers (docs/design/web.md#two-servers).
+// Sends requests to a web server of the site that answers
+// (docs/operate/web-server.md#add-a-second-web-server).
 
 // The origins, the one in use first. The empty one is that of the page.
 let origins = [""];

@@ -1,4 +1,4 @@
-// The starter lists of findings (docs/design/findings.md).
+// The starter lists of findings (docs/design/search.md#learning-from-reports).
 #ifndef SFM_FINDINGS_H
 #define SFM_FINDINGS_H
 

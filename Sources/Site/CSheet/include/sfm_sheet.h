@@ -1,4 +1,4 @@
-// The style and the script of the pages that leave the archive (docs/design/handover.md).
+// The style and the script of the pages that leave the archive (docs/use/handover.md).
 #ifndef SFM_SHEET_H
 #define SFM_SHEET_H
 

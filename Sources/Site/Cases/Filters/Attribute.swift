@@ -3,7 +3,7 @@ import Dicom
 import Messages
 import SiteMessages
 
-/// A DICOM attribute by which people filter series (docs/design/catalogue.md#attributes).
+/// A DICOM attribute by which people filter series (docs/design/site.md#the-index).
 ///
 /// The option, the parameter, the page's filter, the key in JSON, the catalogue's index and the
 /// stored row all follow from the declaration in ``all``.

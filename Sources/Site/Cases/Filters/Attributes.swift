@@ -14,9 +14,9 @@ extension Attribute {
     summary: \DicomAttributes.plane)
 
   package static let sex = Attribute(
-      "sex", title: "Sex", help: "F, M or O.", tag: .sex,
-      matching: .choice(["F", "M", "O"], StandardValues.sex), mayLeave: true,
-      summary: \DicomAttributes.sex)
+    "sex", title: "Sex", help: "F, M or O.", tag: .sex,
+    matching: .choice(["F", "M", "O"], StandardValues.sex), mayLeave: true,
+    summary: \DicomAttributes.sex)
 
   package static let all: [Attribute] = [
     modality,

@@ -5,7 +5,7 @@ import Tables
 import Words
 
 /// Decides from the reports and the labels of a case which findings it has
-/// (docs/design/findings.md#labels-from-reports). Findings are named by their places in
+/// (docs/design/search.md#learning-from-reports). Findings are named by their places in
 /// ``findings``. Calls compute, and take turns.
 package final class FindingReader: Sendable {
   package let findings: [FindingDefinition]

@@ -3,7 +3,7 @@ import Messages
 import SiteMessages
 
 /// The kind of a picture as its attributes state it, such as "chest X-ray". Each kind has its own
-/// head of findings (docs/design/findings.md).
+/// head of findings (docs/design/search.md#learning-from-reports).
 package struct PictureKind: Hashable, Sendable {
   /// The modality, with "X-ray" for CR and DX. Empty if the picture states none.
   let modality: String

@@ -3,7 +3,7 @@ import Messages
 import SiteMessages
 import Words
 
-/// What a file or a report says about its patient (docs/design/patients.md#comparing-values). A
+/// What a file or a report says about its patient (docs/use/patients.md#matching). A
 /// value that is missing or a placeholder is empty, and contradicts nothing.
 public struct PatientTraits: Hashable, Sendable {
   public var id = ""

@@ -4,7 +4,7 @@ import Messages
 import SiteMessages
 
 /// How a series was acquired, as far as that decides whether two series can be compared
-/// (docs/design/priors.md#the-choice). An aspect that nothing states has no value.
+/// (docs/use/priors.md#which-series-fits). An aspect that nothing states has no value.
 package struct Acquisition: Sendable, Equatable {
   package enum Aspect: String, CaseIterable, Sendable {
     /// The MR weighting such as "T2", or for PET whether the attenuation is corrected.

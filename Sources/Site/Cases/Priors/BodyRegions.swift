@@ -2,7 +2,7 @@ import Messages
 import SiteMessages
 
 /// The regions of the body that a series shows, by its descriptions
-/// (docs/design/priors.md#the-choice).
+/// (docs/use/priors.md#which-series-fits).
 package struct BodyRegions: Sendable, Equatable {
   /// The regions that the most specific description names. Empty if none names any.
   package let stated: Set<String>

@@ -4,7 +4,8 @@ import Messages
 import SiteMessages
 
 /// The distance of a slice from the patient's origin, in a direction that does not depend on how
-/// the patient lay or how the scanner has numbered the slices (docs/design/priors.md#levels).
+/// the patient lay or how the scanner has numbered the slices
+/// (docs/design/search.md#the-level-in-a-prior).
 package struct SliceLevel: Sendable, Equatable {
   package let millimetres: Double
   /// The slice's normal. Its largest component is positive, so it points to the patient's left,

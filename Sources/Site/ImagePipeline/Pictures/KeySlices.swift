@@ -4,7 +4,7 @@ import Messages
 import SiteMessages
 
 /// Chooses the slices of stored files that get a descriptor or an embedding
-/// (docs/design/geometry.md).
+/// (docs/reference/pictures.md#the-order-of-slices).
 public enum KeySlices {
   public static let maximum = 32
 

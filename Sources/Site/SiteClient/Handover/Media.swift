@@ -27,7 +27,7 @@ package struct BrowsableCounts: Sendable {
 }
 
 /// Studies as on a patient's CD: DICOM files with their DICOMDIR, and an index page with pictures
-/// and reports (docs/design/handover.md#media).
+/// and reports (docs/reference/conformance.md#media).
 package struct Media: BrowsableExport {
   package let plan: Export
   package var name: String { "medical-images" }

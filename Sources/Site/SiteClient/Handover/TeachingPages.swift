@@ -5,7 +5,7 @@ import RPC
 import SiteMessages
 
 /// A list as pages that need no server. Everything on them has passed the gate for research
-/// (docs/design/handover.md#teaching-pages).
+/// (docs/use/handover.md#teaching-pages).
 package struct TeachingPages: BrowsableExport {
   private struct Case: Sendable {
     let facts: String

@@ -3,7 +3,7 @@ import Cases
 import Messages
 import SiteMessages
 
-/// Adds up the cases of a data set to its card (docs/use/datasets.md#the-card).
+/// Adds up the cases of a data set to its card (docs/use/datasets.md#the-summary).
 package struct DatasetTally: Sendable {
   /// What one person shows on one device or at one site.
   private struct Visit: Hashable {

@@ -2,7 +2,7 @@ import Cases
 import Messages
 import SiteMessages
 
-/// Divides people into the parts of a data set (docs/design/datasets.md#the-split).
+/// Divides people into the parts of a data set (docs/use/datasets.md#the-split).
 package struct PersonSplit: Sendable {
   package struct Person: Sendable {
     /// The number of the person's cases with each value of the target; "" for those without one.

@@ -2,7 +2,7 @@ import Cases
 import Messages
 import SiteMessages
 
-/// Chooses the earlier series that a reader compares a series with (docs/design/priors.md). Lists,
+/// Chooses the earlier series that a reader compares a series with (docs/use/priors.md). Lists,
 /// the cache and the gateway all get their priors from here.
 package enum PriorRule {
   /// An earlier series that nothing rules out.

@@ -4,7 +4,7 @@ import Dicom
 import Messages
 import SiteMessages
 
-/// Says how long the rules keep one study (docs/design/retention.md#periods).
+/// Says how long the rules keep one study (docs/operate/retention.md#see-what-is-due).
 ///
 /// Invariant: a further part, label, birth date or fitting rule never shortens a known period.
 public struct RetentionPeriod: Equatable, Sendable {

@@ -2,7 +2,7 @@ import Messages
 import SiteMessages
 
 /// What people have decided about one picture, its series and its device
-/// (docs/design/review.md#decisions).
+/// (docs/use/review.md#decide).
 package struct Decisions: Sendable, Equatable {
   private let file: ReviewDecision?
   private let series: ReviewDecision?

@@ -8,7 +8,7 @@ extension Tombstones: TypedValue {
   public static let rowType = RowType(3, of: Self.self, effect: .tombstone, history: .none)
 }
 
-/// The caller of an upload, as far as tombstones bind it (docs/design/studies.md).
+/// The caller of an upload, as far as tombstones bind it (docs/operate/corrections.md).
 public struct Sender: Sendable {
   private let isGateway: Bool
   private let began: Timestamp

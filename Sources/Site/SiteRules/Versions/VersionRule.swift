@@ -2,7 +2,7 @@ import Dicom
 import Messages
 import SiteMessages
 
-/// Decides how two files with one SOP Instance UID are related (docs/design/studies.md).
+/// Decides how two files with one SOP Instance UID are related (docs/operate/corrections.md).
 public enum VersionRule {
   /// One file of an instance.
   public struct Copy: Sendable {

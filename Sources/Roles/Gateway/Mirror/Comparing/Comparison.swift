@@ -6,7 +6,7 @@ import SiteClient
 import SiteMessages
 
 /// Compares a PACS with the archive. The mirror, `pacs sync` and `pacs proof` share it
-/// (docs/design/mirror.md).
+/// (docs/operate/mirror.md#how-studies-are-found).
 struct Comparison: Sendable {
   typealias Report = ([StudyOutcome]) async throws -> Void
 

@@ -3,7 +3,8 @@ import DicomNetwork
 import Messages
 import SiteMessages
 
-/// The series and instances that a PACS lists for one study (docs/design/mirror.md).
+/// The series and instances that a PACS lists for one study
+/// (docs/operate/mirror.md#how-studies-are-found).
 struct StudyContents: Sendable {
   /// Why a list may lack entries.
   struct Doubt: Sendable {

@@ -38,7 +38,7 @@ struct ListingGap: Sendable, Hashable {
 }
 
 /// Lists the studies of a PACS that may cut any answer, with or without a status that says so
-/// (docs/design/mirror.md#listing-studies).
+/// (docs/operate/mirror.md#how-studies-are-found).
 ///
 /// A list that may be cut is divided into narrower questions. A division counts only if it finds
 /// each study of that list again.
