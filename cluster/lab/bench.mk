@@ -5,10 +5,14 @@ include cluster/lab/common.mk
 list:
 	@$(call list,cluster/lab/bench.mk,WHAT=,22)
 
-build:
+release:
 	@$(MAKE) build
 
-e2e: build ## measure cipher and shadows on one core; IMAGES=DIR adds a whole cluster
+build: ## time the compilation of each module, and each suite of tests; STEPS=modules ARGUMENTS=--help
+	@cluster/install-dependencies.sh $(TEST_PACKAGES)
+	@python3 -m cluster.lab.bench.build_times $(STEPS) --options='$(BUILD_OPTIONS)' $(ARGUMENTS)
+
+e2e: release ## measure cipher and shadows on one core; IMAGES=DIR adds a whole cluster
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench cipher --json \
 	  && $$bin/sfmedir-lab bench shadows --json \
 	  && if [ -n "$(IMAGES)" ]; then $$bin/sfmedir-lab bench e2e --images "$(IMAGES)" --json; fi
@@ -19,10 +23,7 @@ rpc: ## compare the RPC with gRPC C++ and gRPC Swift 2; ARGUMENTS='--rounds 9'
 	swift build -c release --product sfmedir-rpc-bench
 	@python3 -m cluster.lab.bench.rpc.run $(ARGUMENTS)
 
-compare: build ## compare RPC and daemons with an earlier build; BEFORE=its folder IMAGES=DIR
-	@python3 -m cluster.lab.bench.compare '$(BEFORE)' .build/release --images '$(IMAGES)' $(ARGUMENTS)
-
-shadows: build ## compare the shadows with zfec, ISA-L and numpy; ARGUMENTS='--rounds 5'
+shadows: release ## compare the shadows with zfec, ISA-L and numpy; ARGUMENTS='--rounds 5'
 	@cluster/install-dependencies.sh python3-zfec python3-numpy
 	@python3 -m cluster.lab.bench.shadows.run $(ARGUMENTS)
 
@@ -35,41 +36,34 @@ series: ## compare series with MinIO, and queries with one server; needs root; S
 	  $(if $(DATA),--data '$(DATA)') $(ARGUMENTS)
 
 doors: export PYTHONPATH = $(CURDIR)/Clients/python:$(CURDIR)/Tests/Interop
-doors: ## compare each door with Orthanc and restic; SERIES=a CT, DATA=mixed DICOM, IMAGES=JPEG files
+doors: ## compare each door with Orthanc and restic, or with the programs of BEFORE; SERIES=a CT
 	@cluster/install-dependencies.sh dcmtk orthanc orthanc-dicomweb restic
 	@cluster/python-environment.sh .build-lab/python cluster/lab/requirements.txt
-	@$(PROGRAMS)
-	@.build-lab/python/bin/python -m cluster.lab.bench.doors $(STEPS) --series '$(SERIES)' \
-	  --mixed '$(DATA)' --pictures '$(IMAGES)' $(ARGUMENTS)
-
-sweep: export PYTHONPATH = $(CURDIR)/Clients/python:$(CURDIR)/Tests/Interop
-sweep: ## time all doors near, far and with buckets, and the roles' memory; SERIES=a CT, DATA=mixed DICOM
-	@cluster/install-dependencies.sh dcmtk orthanc
-	@cluster/python-environment.sh .build-lab/python cluster/lab/requirements.txt
-	@cluster/lab/conda-environment.sh .build-servers/minio minio-server
+	@$(if $(filter buckets,$(STEPS)),cluster/lab/conda-environment.sh .build-servers/minio minio-server)
 	@$(PROGRAMS)
 	@PATH="$(CURDIR)/.build-servers/minio/bin:$$PATH" .build-lab/python/bin/python \
-	  -m cluster.lab.bench.sweep $(STEPS) --series '$(SERIES)' --mixed '$(DATA)' $(ARGUMENTS)
+	  -m cluster.lab.bench.doors $(STEPS) --series '$(SERIES)' --mixed '$(DATA)' \
+	  --pictures '$(IMAGES)' --before '$(BEFORE)' $(ARGUMENTS)
 
-segments: build ## compare segment files with the raw disk; DIR=folder on that disk
+segments: release ## compare segment files with the raw disk; DIR=folder on that disk
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench segments --dir "$(or $(DIR),$(CURDIR))" --json
 
-repair: build ## measure repair and queries while slaves fail; ARGUMENTS='--images 500'
+repair: release ## measure repair and queries while slaves fail; ARGUMENTS='--images 500'
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench repair --json $(ARGUMENTS)
 
-metadata: build ## compare the masters' reads and writes with etcd; ARGUMENTS='--rounds 5'
+metadata: release ## compare the masters' reads and writes with etcd; ARGUMENTS='--rounds 5'
 	@cluster/lab/bench/masters/setup.sh
 	@python3 -m cluster.lab.bench.masters.metadata $(ARGUMENTS)
 
-model: build ## compare the hash network with PyTorch and ONNX; ARGUMENTS='--threads 2'
+model: release ## compare the hash network with PyTorch and ONNX; ARGUMENTS='--threads 2'
 	@cluster/python-environment.sh cluster/lab/bench/model/.build-python cluster/lab/bench/model/requirements.txt
 	@python3 -m cluster.lab.bench.model.run $(ARGUMENTS)
 
-failover: build ## measure the failover of masters and of etcd; ARGUMENTS='--kills 50'
+failover: release ## measure the failover of masters and of etcd; ARGUMENTS='--kills 50'
 	@cluster/install-dependencies.sh etcd-server python3
 	@python3 -m cluster.lab.bench.masters.failover $(ARGUMENTS)
 
-restart: build ## measure a master's start with a million files; ARGUMENTS='--records 100000'
+restart: release ## measure a master's start with a million files; ARGUMENTS='--records 100000'
 	@cluster/install-dependencies.sh python3
 	@python3 -m cluster.lab.bench.masters.restart $(ARGUMENTS)
 
@@ -79,5 +73,5 @@ costs: ## measure erasure, history and check in a small and a large archive; ARG
 	@$(PROGRAMS)
 	@.build-lab/python/bin/python -m cluster.lab.bench.costs $(ARGUMENTS)
 
-eval: build ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=folder
+eval: release ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=folder
 	@cluster/lab/eval/run.sh '$(DATA)' $(OUT)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster.chaos import isolation
-from cluster.lab.harness import COMMAND_SECONDS, ROOT, Lab, certificate
+from cluster.lab.harness import COMMAND_SECONDS, ENCODER, ROOT, Lab, certificate
 
 # In these folders a fetch must prove that the slaves have the file.
 WITHOUT_CACHE = ("alerts", "archive", "buckets", "restore")
@@ -33,7 +33,7 @@ def pytest_addoption(parser):
     add("--out", type=absolute, default=ROOT / ".build-lab/out", help="for screenshots and results")
     add("--vendors", type=existing, help="archive, datasets, dicom: whole exports of scanners")
     add("--blood", type=existing, help="datasets, page: a data set with manifest.csv")
-    add("--hostile", type=existing, action="append", default=[], help="reader: a hostile file")
+    add("--hostile", type=existing, action="append", default=[], help="pacs: a hostile file")
     add("--pictures", type=int, default=1_000_000, help="postgresql: the size of the recall test")
     add("--shards", type=int, default=0, help="postgresql: the shards for the Swift tests")
     add("--seeds", type=int, default=20, help="restore, simulation: the number of workloads")
@@ -131,11 +131,7 @@ def data(options):
 
 @pytest.fixture(scope="session")
 def encoder():
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    file = cache / "sfmedir/encoder.safetensors"
-    if not file.exists():
-        pytest.skip("needs the encoder: 'make demo' fetches it")
-    return file
+    return ENCODER if ENCODER.exists() else pytest.skip("needs the encoder: 'make demo' fetches it")
 
 
 @pytest.fixture(scope="session")

@@ -1,7 +1,6 @@
 """The ways into an archive, and the ways out, which return the bytes of all files."""
 
 import io
-import json
 import shutil
 from unittest import mock
 
@@ -12,7 +11,8 @@ import sfmedir
 
 from cluster.lab.dicom.sites import associate
 from cluster.lab.dicom.web import http, stow
-from cluster.lab.harness import HOST, free_port, listens
+from cluster.lab.harness import HOST
+from cluster.lab.harness.orthanc import start_orthanc
 
 LONG_SECONDS = 3000
 
@@ -111,15 +111,12 @@ def send_to_pacs(lab, sites):
     """Fills an empty Orthanc. Returns the command's summary, and the files that Orthanc has."""
     gateway = sites.gateway
     gateway.start(lab)
-    port = free_port()
-    [config] = sites.write({"orthanc.json": json.dumps({
-        "DicomAet": "PACS", "DicomPort": gateway.pacs_port, "HttpPort": port,
-        "DicomModalities": {"sfmedir": ["SFMEDIR", HOST, gateway.port]}, "DicomScuTimeout": 120,
-        "UnknownSopClassAccepted": True, "SyncStorageArea": False}).encode()})
-    lab.start("/usr/sbin/Orthanc", config, cwd=config.parent, environment={"TCP_NODELAY": "1"},
-              ready=lambda: listens(port) and listens(gateway.pacs_port))
+    _, url = start_orthanc(lab, lab.folder(), {
+        "DicomAet": "PACS", "DicomPort": gateway.pacs_port,
+        "DicomModalities": {"sfmedir": ["SFMEDIR", HOST, gateway.port]},
+        "UnknownSopClassAccepted": True, "SyncStorageArea": False})
     lines = sites.cluster.command(
         "admin", "study", "send", "--all", "--to", "PACS", seconds=LONG_SECONDS)
-    with httpx.Client(base_url=f"http://{HOST}:{port}", trust_env=False, timeout=60) as client:
+    with httpx.Client(base_url=url, trust_env=False, timeout=60) as client:
         names = client.get("instances").json()
         return lines[-1], [client.get(f"instances/{name}/file").content for name in names]

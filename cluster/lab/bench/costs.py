@@ -59,13 +59,8 @@ def processor_seconds(cluster: DevCluster, *words: object) -> float:
 
     def total() -> float:
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
-        nanoseconds = sum(
-            int(thread.read_text().split()[0])
-            for file in cluster.folder.glob("run/*-*.json")
-            if words[0] != "check"
-            for thread in Path(f"/proc/{cluster.pid(file.stem)}/task").glob("*/schedstat")
-        )
-        return children.ru_utime + children.ru_stime + nanoseconds / 1e9
+        daemons: float = 0 if words[0] == "check" else cluster.processor_seconds()
+        return children.ru_utime + children.ru_stime + daemons
 
     before = total()
     run(cluster.programs / "sfmedir", *words, seconds=COMMAND_SECONDS)

@@ -43,20 +43,6 @@ def own_seconds():
     return sum(usage.ru_utime + usage.ru_stime for usage in usages)
 
 
-def process_seconds(pid):
-    """Returns the CPU time of a running process and of its children, also of those that ended."""
-    ticks = 0
-    for path in pathlib.Path("/proc").glob("[0-9]*/stat"):
-        try:
-            # The name in parentheses may have spaces.
-            fields = path.read_text().rpartition(")")[2].split()
-        except OSError:
-            continue
-        if str(pid) in (path.parent.name, fields[1]):
-            ticks += sum(map(int, fields[11:15]))
-    return ticks / _TICKS_PER_SECOND
-
-
 def resident_kib(pid):
     """Returns the resident memory of a process. /proc/PID/status would be less exact."""
     for line in pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():

@@ -4,7 +4,6 @@ import functools
 import socket
 import time
 
-import httpx
 import sfmedir
 from pydicom import uid
 from pynetdicom import ALL_TRANSFER_SYNTAXES, AllStoragePresentationContexts, evt, sop_class
@@ -73,13 +72,8 @@ class Sites:
 
     def login(self, config=None, roles=("reader", "uploader")):
         """Returns the root of DICOMweb and a token."""
-        url, secret = self.run("login", "--browser", config=config)[1][0]["link"].split("/#login/")
-        with httpx.Client(base_url=f"{url}/api/", trust_env=False, timeout=60) as client:
-            half = client.post("session", headers={"Authorization": f"Bearer {secret}"}).json()
-            made = client.post(
-                "tokens", json={"name": "check", "roles": roles, "days": 1},
-                headers={"Authorization": f"Bearer {half['token']}"})
-        return f"{url}/dicomweb", made.raise_for_status().json()["token"]
+        url, token = self.cluster.token(roles, config)
+        return f"{url}/dicomweb", token
 
     @functools.cached_property
     def home(self):

@@ -12,11 +12,11 @@ import pydicom
 import pytest
 from playwright.sync_api import expect
 
-from cluster.lab.bench.series.meter import nodes
 from cluster.lab.dicom import web
 from cluster.lab.dicom.objects import decoded, encoded, patient, scan
 from cluster.lab.dicom.ohif import serve_ohif
-from cluster.lab.harness import HOST, ROOT, free_port, listens, run, wait_for
+from cluster.lab.harness import HOST, ROOT, run, wait_for
+from cluster.lab.harness.orthanc import start_orthanc
 
 
 def _documented(language, sites):
@@ -49,13 +49,8 @@ def test_the_example_in_python_stores_and_fetches_a_scan(sites):
 @pytest.fixture
 def orthanc(lab, sites):
     """A client of its REST API."""
-    [config] = sites.write({"orthanc.json": b""})
-    ports = {"HttpPort": free_port(), "DicomServerEnabled": False,
-             "HttpsCACertificates": os.environ.get("SSL_CERT_FILE", "")}
-    config.write_text(json.dumps(json.loads(_documented("json", sites)) | ports))
-    lab.start("/usr/sbin/Orthanc", config, cwd=config.parent,
-              environment={"no_proxy": HOST}, ready=lambda: listens(ports["HttpPort"]))
-    url = f"http://{HOST}:{ports['HttpPort']}"
+    trust = {"HttpsCACertificates": os.environ.get("SSL_CERT_FILE", "")}
+    _, url = start_orthanc(lab, lab.folder(), json.loads(_documented("json", sites)) | trust)
     return httpx.Client(base_url=url, trust_env=False, timeout=600)
 
 
@@ -86,7 +81,7 @@ def test_orthanc_sends_a_study_and_fetches_it_back(sites, orthanc, files):
 
 
 def _slave_bytes(sites):
-    pids = [pid for node, pid in nodes(sites.cluster).items() if node.startswith("scs")]
+    pids = [pid for node, pid in sites.cluster.pids().items() if node.startswith("scs")]
     return sum(int(Path(f"/proc/{pid}/io").read_text().split()[1]) for pid in pids)
 
 

@@ -12,13 +12,13 @@ from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import http
 from cluster.lab.dicom.workstation import (
     LEVELS,
-    NO_DELAY,
     UNIQUE_KEYS,
     Orthanc,
     Workstation,
     naming,
 )
 from cluster.lab.harness import listens
+from cluster.lab.harness.orthanc import NO_DELAY
 from cluster.lab.pacs.gateway import dcmtk
 
 pytestmark = pytest.mark.timeout(3600)

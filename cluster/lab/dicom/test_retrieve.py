@@ -12,8 +12,9 @@ from pydicom import uid
 
 from cluster.lab.dicom.objects import attributes, decoded, encoded, patient, scan, tiny_series
 from cluster.lab.dicom.sites import Sites
-from cluster.lab.dicom.workstation import LEVELS, NO_DELAY, Workstation, counts, naming
+from cluster.lab.dicom.workstation import LEVELS, Workstation, counts, naming
 from cluster.lab.harness import HOST, kill, listens, peak_mebibytes, run, wait_for
+from cluster.lab.harness.orthanc import NO_DELAY
 from cluster.lab.pacs.gateway import dcmtk
 
 _members = (f"station-{number}" for number in itertools.count())

@@ -1,7 +1,6 @@
 """Peers that find and fetch at a gateway."""
 
 import contextlib
-import json
 
 import httpx
 from pydicom import uid
@@ -17,12 +16,12 @@ from pynetdicom.service_class import StorageServiceClass
 
 from cluster.lab.dicom.objects import attributes
 from cluster.lab.dicom.sites import associate
-from cluster.lab.harness import HOST, free_port, listens
+from cluster.lab.harness import HOST, free_port
+from cluster.lab.harness.orthanc import start_orthanc
 from cluster.lab.pacs.gateway import ANY_SENDER, application
 
 LEVELS = ["PATIENT", "STUDY", "SERIES", "IMAGE"]
 UNIQUE_KEYS = ["PatientID", "StudyInstanceUID", "SeriesInstanceUID", "SOPInstanceUID"]
-NO_DELAY = {"TCP_NODELAY": "1"}
 
 
 def naming(one, level):
@@ -101,16 +100,13 @@ class Orthanc:
     """Has the title PACS. It knows the gateway, and the PACS of the gateway."""
 
     def __init__(self, lab, gateway, port=None):
-        folder, web = lab.folder(), free_port()
         self.port = port or free_port()
-        (folder / "orthanc.json").write_text(json.dumps({
-            "HttpPort": web, "DicomPort": self.port, "DicomAet": "PACS", "DicomScuTimeout": 120,
+        self.process, url = start_orthanc(lab, lab.folder(), {
+            "DicomPort": self.port, "DicomAet": "PACS",
             "UnknownSopClassAccepted": True, "DefaultEncoding": "Utf8", "SyncStorageArea": False,
             "DicomModalities": {"sfmedir": ["SFMEDIR", HOST, gateway.port],
-                                "station": ["PACS", HOST, gateway.pacs_port]}}))
-        self.process = lab.start("/usr/sbin/Orthanc", "orthanc.json", cwd=folder,
-                                 environment=NO_DELAY, ready=lambda: listens(web))
-        self.rest = httpx.Client(base_url=f"http://{HOST}:{web}", trust_env=False, timeout=600)
+                                "station": ["PACS", HOST, gateway.pacs_port]}})
+        self.rest = httpx.Client(base_url=url, trust_env=False, timeout=600)
 
     def store(self, file):
         return self.rest.post("instances", content=file).is_success

@@ -1,16 +1,20 @@
 """A cluster of `sfmedir dev up`."""
 
+import contextlib
 import json
 import os
 import pathlib
 import re
 
 from .processes import run
+from .usage import processor_seconds
 from .waiting import Failure
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 PROGRAMS = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").resolve()
 DEFAULT_MODEL = ROOT / "Models/default.safetensors"
+CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache")
+ENCODER = CACHE / "sfmedir/encoder.safetensors"
 COMMAND_SECONDS = 600
 
 
@@ -124,6 +128,13 @@ class DevCluster:
         client.headers["Authorization"] = f"Bearer {answer.raise_for_status().json()['token']}"
         return client
 
+    def token(self, roles=("reader", "uploader"), config=None):
+        """Returns the web server's URL, and a new token of the person of `config`."""
+        link = self.command("login", "--browser", config=config)[0]["link"]
+        with contextlib.closing(self.session(link)) as session:
+            answer = session.post("tokens", json={"name": "check", "roles": roles, "days": 1})
+        return link.split("/#login/")[0], answer.raise_for_status().json()["token"]
+
     def set(self, node, **settings):
         """Restarts a daemon with these texts as settings."""
         file = self.folder / f"config/{node}.toml"
@@ -132,6 +143,14 @@ class DevCluster:
 
     def pid(self, node):
         return json.loads((self.folder / f"run/{node}.json").read_text())["pid"]
+
+    def pids(self):
+        """Returns the process id of each daemon."""
+        return {file.stem: self.pid(file.stem) for file in sorted(self.folder.glob("run/*-*.json"))}
+
+    def processor_seconds(self):
+        """The time that the daemons and their readers have computed."""
+        return processor_seconds(*self.pids().values())
 
     def check_configuration(self, node):
         """Returns what the daemon's --check prints."""

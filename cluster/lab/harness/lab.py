@@ -19,10 +19,11 @@ START_SECONDS = 300
 class Lab(contextlib.ExitStack):
     """Starts clusters and other servers below the folder `root`, and ends them when it closes."""
 
-    def __init__(self, root, caches=True, proxy_tls=None):
+    def __init__(self, root, caches=True, proxy_tls=None, programs=PROGRAMS):
         """With a key and a certificate in `proxy_tls`, each web server is behind nginx."""
         super().__init__()
         self.root = root
+        self.programs = programs
         self._caches = caches
         self._proxy_tls = proxy_tls
 
@@ -37,7 +38,8 @@ class Lab(contextlib.ExitStack):
         Its pictures count as synthetic, unless `checks_pixels` asks for the default of a real site.
         """
         options += ("--no-synthetic",) * checks_pixels
-        cluster = DevCluster(PROGRAMS, folder or self.folder(), "--wait", START_SECONDS, *options)
+        folder = folder or self.folder()
+        cluster = DevCluster(self.programs, folder, "--wait", START_SECONDS, *options)
         for role, text in tables.items():
             (cluster.folder / "config").mkdir(parents=True, exist_ok=True)
             (cluster.folder / f"config/{role}.add.toml").write_text(text)
@@ -75,7 +77,7 @@ class Lab(contextlib.ExitStack):
         log = config.with_suffix(".log")
         log.touch()
         earlier = log.stat().st_size
-        return self.start(PROGRAMS / program, "--config", config, log=log,
+        return self.start(self.programs / program, "--config", config, log=log,
                           ready=lambda: b"serving" in log.read_bytes()[earlier:])
 
     def add_node(self, cluster, node, role, **settings):

@@ -22,11 +22,11 @@ from pydicom import uid
 
 from cluster.lab.bench.series import slices
 from cluster.lab.harness import HOST, ROOT, Lab, free_port, kill, listens, run, wait_for
+from cluster.lab.harness.orthanc import NO_DELAY, start_orthanc
+from cluster.lab.harness.usage import family, own_seconds, processor_seconds
 from cluster.lab.pacs.gateway import Gateway
 
 Line = dict[str, Any]
-# Without it, DCMTK waits 40 ms for an acknowledgement in most messages.
-NO_DELAY = {"TCP_NODELAY": "1"}
 
 
 @dataclasses.dataclass
@@ -119,12 +119,6 @@ def real_studies(series: Path, count: int, size: int) -> Iterator[File]:
             yield as_file(data)
 
 
-def processor_seconds(pid: int) -> float:
-    """The time of a process, and of its children that have ended."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
-
-
 class Archive:
     """A process that answers C-FIND and C-MOVE."""
 
@@ -143,22 +137,12 @@ class Orthanc(Archive):
         self.files: list[File] = []
         if storage:
             shutil.copytree(storage, self.folder / "OrthancStorage")
-        http = free_port()
-        usual = {"DicomAet": title, "DicomPort": self.port, "HttpPort": http}
-        # The default of 10 s is too short for a busy machine.
-        usual["DicomScuTimeout"] = 120
-        (self.folder / "orthanc.json").write_text(json.dumps(usual | settings))
-        self.process = lab.start(
-            "/usr/sbin/Orthanc",
-            "orthanc.json",
-            cwd=self.folder,
-            environment=NO_DELAY,
-            ready=lambda: listens(http) and listens(self.port),
-        )
+        usual = {"DicomAet": title, "DicomPort": self.port}
+        self.process, url = start_orthanc(lab, self.folder, usual | settings)
         self.pid = self.process.pid
         # Orthanc closes an idle connection after a second, also while a request is on its way.
         self.http = httpx.Client(
-            base_url=f"http://{HOST}:{http}",
+            base_url=url,
             headers={"Connection": "close"},
             trust_env=False,
             timeout=3600,
@@ -294,16 +278,10 @@ class Site:
     def processor_seconds(self) -> dict[str, float]:
         """The time of the running daemons and of their readers, by their programs."""
         seconds: collections.defaultdict[str, float] = collections.defaultdict(float)
-        for process in Path("/proc").glob("[0-9]*"):
+        gateway: Any = self.gateway.process
+        for pid in family(*self.cluster.pids().values(), gateway.pid):
             with contextlib.suppress(OSError):
-                command = (process / "cmdline").read_bytes().decode(errors="replace")
-                if str(self.cluster.folder) not in command:
-                    continue
-                tasks = process.glob("task/*/children")
-                children = [pid for task in tasks for pid in task.read_text().split()]
-                for pid in [process.name, *children]:
-                    name = Path(f"/proc/{pid}/exe").readlink().name
-                    seconds[name] += processor_seconds(int(pid))
+                seconds[Path(f"/proc/{pid}/exe").readlink().name] += own_seconds(pid)
         return seconds
 
     def files(self) -> int:

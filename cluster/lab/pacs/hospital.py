@@ -6,7 +6,8 @@ import urllib.request
 import pydicom
 from pydicom.uid import generate_uid
 
-from cluster.lab.harness import HOST, free_port, listens, wait_for
+from cluster.lab.harness import HOST, free_port, wait_for
+from cluster.lab.harness.orthanc import start_orthanc
 from cluster.lab.pacs.gateway import ANY_SENDER
 
 FORWARD = """
@@ -27,7 +28,7 @@ class Hospital:
         self._lab = lab
         self._series = series
         self._certificates = certificates
-        self._http_port = free_port()
+        self._url = None
         self.restart_gateway()
 
     def restart_gateway(self, tls_name=None):
@@ -77,9 +78,6 @@ class Hospital:
         settings = {
             "DicomAet": "PACS",
             "DicomPort": self.gateway.pacs_port,
-            "HttpPort": self._http_port,
-            # The default of 10 s is too short for a busy machine.
-            "DicomScuTimeout": 120,
             "DicomCheckModalityHost": True,
             "DicomModalities": {
                 name: {"AET": name.upper(), **gateway} for name in ("sfmedir", "similar")
@@ -90,13 +88,11 @@ class Hospital:
             "DicomTlsPrivateKey": f"{self._certificates}/pacs.key",
             "DicomTlsTrustedCertificates": f"{self._certificates}/authority.pem",
         }
-        (folder / "orthanc.json").write_text(json.dumps(settings))
-        self._lab.start("/usr/sbin/Orthanc", "orthanc.json", cwd=folder,
-                        ready=lambda: listens(self._http_port) and listens(self.gateway.pacs_port))
+        _, self._url = start_orthanc(self._lab, folder, settings)
 
     def rest(self, path, body=None, method=None):
         data = json.dumps(body).encode() if isinstance(body, dict) else body
-        url = f"http://{HOST}:{self._http_port}{path}"
+        url = self._url + path
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(urllib.request.Request(url, data, method=method), timeout=120) as reply:
             return reply.read() if path.endswith("/file") else json.load(reply)

@@ -124,8 +124,7 @@ class Hospital:
         return errors
 
     def token(self, roles=("reader", "uploader")):
-        answer = self.session().post("tokens", json={"name": "check", "roles": roles, "days": 1})
-        return answer.raise_for_status().json()["token"]
+        return self.cluster.token(roles)[1]
 
     @functools.cached_property
     def db(self):

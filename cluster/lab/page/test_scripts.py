@@ -3,7 +3,6 @@
 import contextlib
 import filecmp
 import json
-import os
 import shutil
 import sys
 import warnings
@@ -67,18 +66,6 @@ def test_the_notebook_of_the_python_package_gives_the_right_results(hospital, mo
     assert len(mixed) == 2 and len(mixed.attrs["problems"]) == len(raised) == 1
 
 
-def processor_seconds(cluster):
-    """Of all daemons and their readers."""
-    daemons = {cluster.pid(path.stem) for path in (cluster.folder / "run").glob("*.json")}
-    ticks = 0
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError):
-            fields = path.read_text().rsplit(")", 1)[1].split()
-            if {int(path.parent.name), int(fields[1])} & daemons:
-                ticks += sum(map(int, fields[11:15]))
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
 @pytest.mark.timeout(3600)
 def test_python_finds_blood_cells_as_well_as_the_benchmark(options, encoder, new_hospital):
     data = options.blood or pytest.skip("needs a data set: set ARGUMENTS=--blood=FOLDER")
@@ -108,13 +95,13 @@ def test_python_finds_blood_cells_as_well_as_the_benchmark(options, encoder, new
     for start in range(0, 90, 15):
         part = list(test.path[start:start + 15])
         for way in seconds:
-            before = processor_seconds(cluster)
+            before = cluster.processor_seconds()
             if way == "HTTP":
                 db.search(part, k=10)
             else:
                 for path in part:
                     cluster.command("query", path, "-k", 10)
-            seconds[way] += processor_seconds(cluster) - before
+            seconds[way] += cluster.processor_seconds() - before
     ratio = seconds["HTTP"] / seconds["RPC"]
     print(f"  {len(cohort)} exported files are identical. Processor time of the daemons for a "
           f"query: {1000 * seconds['HTTP'] / 90:.0f} ms, {ratio:.2f} of that through the RPC")

@@ -133,20 +133,6 @@ def test_real_heads_stay_and_trunks_leave(site, data):
     assert heads == 1 and trunks <= 0.1
 
 
-def processor_seconds(cluster):
-    """The time that the daemons and their readers have computed, also readers that have ended."""
-    pids = [cluster.pid(file.stem) for file in cluster.folder.glob("run/*-*.json")]
-    ticks = 0
-    for file in Path("/proc").glob("[0-9]*/stat"):
-        try:
-            fields = file.read_text().rpartition(")")[2].split()
-        except OSError:
-            continue
-        if int(file.parent.name) in pids or int(fields[1]) in pids:
-            ticks += sum(map(int, fields[11:15]))
-    return ticks / 100
-
-
 def series_to_check(site):
     return sum(
         line.get("series_to_check", 0) for line in site.cluster.command("status", check=False)
@@ -168,10 +154,10 @@ def test_a_whole_ct_is_checked_for_twice_the_cost_of_storing_it(new_site, encode
     costs = []
     for checks_pixels in (False, True):
         site = new_site("--encoder", encoder, checks_pixels=checks_pixels)
-        before = processor_seconds(site.cluster)
+        before = site.cluster.processor_seconds()
         stored = site.upload(files, "--wait")
         wait_for("the check", lambda site=site: not series_to_check(site), seconds=3600, pause=5)
-        costs.append(1000 * (processor_seconds(site.cluster) - before) / len(files))
+        costs.append(1000 * (site.cluster.processor_seconds() - before) / len(files))
     print(f"ms for a slice: storing {costs[0]:.1f}, the check {costs[1] - costs[0]:.1f}")
     copies = site.export(stored)
     assert [name for name in files if is_noticed(copies[name], files[name])] == [f"{named:04}.dcm"]

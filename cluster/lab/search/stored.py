@@ -1,21 +1,12 @@
 """A cluster that stores a data set, and asks through the HTTP API."""
 
 import csv
-import os
-from pathlib import Path
 
-import httpx
 import pandas as pd
 import pytest
 import sfmedir
 
 from cluster.lab.harness import wait_for
-
-
-def standard_encoder():
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    file = cache / "sfmedir/encoder.safetensors"
-    return file if file.exists() else pytest.skip("needs the encoder: 'make demo' fetches it")
 
 
 def read_table(path):
@@ -38,13 +29,7 @@ def precision(query, results):
 class Site:
     def __init__(self, lab, encoder, **tables):
         self.cluster = lab.cluster("--slaves", 3, "--masters", 1, "--encoder", encoder, **tables)
-        url, secret = self.cluster.command("login", "--browser")[0]["link"].split("/#login/")
-        with httpx.Client(base_url=f"{url}/api/", trust_env=False, timeout=60) as client:
-            for path, body in [("session", None), ("tokens", {
-                    "name": "check", "roles": ["reader", "uploader"], "days": 1})]:
-                answer = client.post(path, json=body, headers={"Authorization": f"Bearer {secret}"})
-                secret = answer.raise_for_status().json()["token"]
-        self.db = sfmedir.connect(url, secret)
+        self.db = sfmedir.connect(*self.cluster.token())
         self.stored = {}
 
     def store(self, rows):

@@ -6,13 +6,11 @@ collection in Open-i, one of each patient, with its MeSH terms as the codes. The
 train part with its reports, and never the codes. The test part asks with the picture alone.
 """
 
-import os
-from pathlib import Path
-
 import numpy as np
 import pandas as pd
 import pytest
 
+from cluster.lab.harness import processor_seconds
 from cluster.lab.search.stored import Site, read_set
 
 # Parts of the codes that count as each finding.
@@ -65,19 +63,10 @@ def judge(title, queries, lists):
     return figures
 
 
-def processor_seconds(site):
-    """Of the user's daemon and its readers."""
-    daemon = site.cluster.pid("mu-1")
-    children = [path.read_text() for path in Path(f"/proc/{daemon}/task").glob("*/children")]
-    processes = [daemon, *" ".join(children).split()]
-    stats = [Path(f"/proc/{one}/stat").read_text().rsplit(")", 1)[1].split() for one in processes]
-    return sum(int(ticks) for stat in stats for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK")
-
-
 def cost_of(site, work):
-    before = processor_seconds(site)
+    before = processor_seconds(site.cluster.pid("mu-1"))
     work()
-    return processor_seconds(site) - before
+    return processor_seconds(site.cluster.pid("mu-1")) - before
 
 
 def cost_of_learning(site, name):

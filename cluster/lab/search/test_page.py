@@ -5,11 +5,11 @@ from playwright.sync_api import expect
 
 from cluster.lab.harness import wait_for
 from cluster.lab.page.hospital import Hospital, press, settle
-from cluster.lab.search.stored import read_set, standard_encoder
+from cluster.lab.search.stored import read_set
 
 
-def test_a_reader_uses_words_groups_examples_and_boxes(data, lab, chromium, options):
-    hospital = Hospital(lab, chromium(), options, "--encoder", standard_encoder())
+def test_a_reader_uses_words_groups_examples_and_boxes(data, lab, chromium, encoder, options):
+    hospital = Hospital(lab, chromium(), options, "--encoder", encoder)
     db = hospital.db
     rows = pd.DataFrame(read_set(data / "blood", "test")).groupby("class").head(14)
     hospital.cluster.command("upload", *rows.path, "--wait")

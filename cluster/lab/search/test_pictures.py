@@ -8,12 +8,12 @@ import numpy as np
 import pytest
 
 from cluster.lab.harness import DEFAULT_MODEL, PROGRAMS, run
-from cluster.lab.search.stored import Site, precision, read_set, standard_encoder
+from cluster.lab.search.stored import Site, precision, read_set
 
 
 @pytest.fixture
-def site(data, lab):
-    return Site(lab, standard_encoder())
+def site(data, lab, encoder):
+    return Site(lab, encoder)
 
 
 def mean(measure, queries):

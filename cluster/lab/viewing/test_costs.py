@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from pydicom import encaps, uid
 
 from cluster.lab.bench.series import slices
-from cluster.lab.bench.series.meter import Meter, compare, nodes
+from cluster.lab.bench.series.meter import Meter, compare
 from cluster.lab.dicom.objects import picture, scan
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import http, path
@@ -107,7 +107,7 @@ def test_a_stored_key_slice_needs_no_encoder(lab, new_series, encoder):
     lines = sites.lines("file", "upload", "--wait", *paths)
     sites.cluster.command("query", paths[0])
     # The site checks the new objects meanwhile, which must not count as its idle cost.
-    meter = min((Meter(nodes(sites.cluster)) for _ in range(5)),
+    meter = min((Meter(sites.cluster.pids()) for _ in range(5)),
                 key=lambda one: sum(one.idle.values()))
 
     def cost(some, key):
@@ -142,6 +142,6 @@ def test_a_tile_costs_the_same_in_a_larger_slide(lab, tables):
 
     for slide in slides:
         fetch(slide)
-    meter = Meter(nodes(sites.cluster))
+    meter = Meter(sites.cluster.pids())
     check([[meter.by_role(lambda: fetch(one), 100) for one in slides] for _ in range(ROUNDS)],
           tile=2)

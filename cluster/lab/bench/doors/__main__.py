@@ -4,7 +4,11 @@ Both sides get the same requests in turn, and each answer is compared with the f
 of standard output is a JSON object with ratios of ours to the peer's, as medians of the rounds:
 DOOR for the processor time of all daemons above their idle load, and DOOR_wall for the client's
 wait. DOOR_again repeats the requests at once. Each reading door gets a series that nobody has read.
-The doors of --mixed and --pictures have one round."""
+The doors of --mixed and --pictures have one round. With --before, the peer of all doors is that
+build of SFMedIR.
+
+The steps near, far and buckets have no peer. They time about 120 commands, routes, DICOM services
+and Python methods in that setting, and print a table. The exit code is 1 if one of them fails."""
 
 import argparse
 import json
@@ -19,10 +23,12 @@ from pydicom import Dataset
 
 from cluster.lab.bench.doors.jobs import Jobs
 from cluster.lab.bench.doors.scales import Scales
-from cluster.lab.bench.doors.sides import Orthanc, Ours
+from cluster.lab.bench.doors.sides import Orthanc, Ours, Side
 from cluster.lab.bench.series import slices
+from cluster.lab.bench.sweep.site import SETTINGS
+from cluster.lab.bench.sweep.table import sweep_all
 from cluster.lab.dicom.web import real_files
-from cluster.lab.harness import Failure, Lab
+from cluster.lab.harness import ENCODER, Failure, Lab
 
 OF_SERIES = ["frame", "series", "move", "zip", "volume"]
 DOORS = [*OF_SERIES, "large_frame", "mixed", "small_files"]
@@ -37,9 +43,7 @@ def read(paths: list[Path]) -> list[Dataset]:
 
 def measure(lab: Lab, options: argparse.Namespace) -> Scales:
     sources = slices.real(options.series)
-    # Public series have slices that are cut off.
-    size = max(file.stat().st_size for file in sources)
-    whole = [file for file in sources if file.stat().st_size > 0.99 * size]
+    whole = slices.whole(sources)
 
     def new_series(count: int = len(sources)) -> list[Dataset]:
         objects = read(slices.write(whole, lab.folder() / "series", count))
@@ -48,9 +52,13 @@ def measure(lab: Lab, options: argparse.Namespace) -> Scales:
         return objects
 
     ours = Ours(lab, options.encoder)
-    sides = (ours, Orthanc(lab, ours.station_port))
+    if options.before:
+        earlier = lab.enter_context(Lab(lab.root, programs=Path(options.before).resolve()))
+        sides: tuple[Side, Side] = (ours, Ours(earlier, options.encoder))
+    else:
+        sides = (ours, Orthanc(lab, ours.station_port))
     scales = Scales(*sides)
-    jobs = Jobs(lab, ours, scales)
+    jobs = Jobs(lab, scales)
     # The first pictures start the readers, and load the models.
     send = jobs.sender(new_series(3))
     for side in sides:
@@ -74,36 +82,50 @@ def measure(lab: Lab, options: argparse.Namespace) -> Scales:
     if options.pictures and "small_files" in options.doors:
         files = sorted(Path(options.pictures).rglob("*.jp*g"))
         distinct = list({file.read_bytes(): file for file in files}.values())
-        jobs.small_files(distinct[:SMALL_FILES])
+        jobs.small_files(distinct[:SMALL_FILES], sides)
     return scales
 
 
-def main() -> int:
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+def parse() -> argparse.Namespace:
+    steps = [*DOORS, *(f"{name} ({text})" for name, text in SETTINGS.items())]
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("doors", nargs="*", default=DOORS, help=f"some of {', '.join(DOORS)}")
+    parser.add_argument("steps", nargs="*", default=DOORS, help=f"some of {', '.join(steps)}")
     parser.add_argument("--series", required=True, help="a folder with one uncompressed CT")
     parser.add_argument("--mixed", help="a folder with DICOM files of many patients and kinds")
     parser.add_argument("--pictures", help="a folder with small JPEG files")
-    parser.add_argument("--encoder", type=Path, default=cache / "sfmedir/encoder.safetensors")
+    parser.add_argument("--before", help="a folder with the programs of an earlier commit")
+    parser.add_argument("--only", default="", help="a regular expression for the jobs of a setting")
+    parser.add_argument("--encoder", type=Path, default=ENCODER)
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
-    if unknown := set(options.doors) - set(DOORS):
-        parser.error(f"there is no door '{min(unknown)}'")
+    options.doors = [step for step in options.steps if step in DOORS]
+    options.settings = [step for step in options.steps if step in SETTINGS]
+    if unknown := set(options.steps) - {*DOORS, *SETTINGS}:
+        parser.error(f"there is no step '{min(unknown)}'")
     if not options.series:
         parser.error("name a real CT: SERIES=folder")
+    if options.settings and not options.mixed:
+        parser.error(f"the step '{options.settings[0]}' needs mixed files with an MR: DATA=folder")
     if not options.encoder.exists():
         parser.error("the encoder is missing; run 'sfmedir admin model fetch'")
-    # Real files break many rules of DICOM.
-    warnings.filterwarnings("ignore", module="pydicom")
+    return options
+
+
+def main() -> int:
+    options = parse()
+    # Real files break many rules of DICOM, and the package warns of what it leaves out.
+    warnings.simplefilter("ignore")
     try:
-        with tempfile.TemporaryDirectory(prefix="sfmedir-doors-") as root, Lab(Path(root)) as lab:
-            scales = measure(lab, options)
+        with tempfile.TemporaryDirectory(prefix="sfmedir-doors-") as root:
+            failures = options.settings and sweep_all(Path(root), options.settings, options)
+            if options.doors:
+                with Lab(Path(root)) as lab:
+                    scales = measure(lab, options)
+                print(*scales.table(), json.dumps(scales.figures()), sep="\n")
     except Failure as problem:
         print(f"bench-doors: {problem}", file=sys.stderr)
         return 1
-    print(*scales.table(), json.dumps(scales.figures()), sep="\n")
-    return 0
+    return 1 if failures else 0
 
 
 if __name__ == "__main__":

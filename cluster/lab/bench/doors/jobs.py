@@ -57,9 +57,8 @@ def _disk_bytes(*folders: Path) -> int:
 class Jobs:
     """Each public method weighs one door."""
 
-    def __init__(self, lab: Lab, ours: Ours, scales: Scales) -> None:
+    def __init__(self, lab: Lab, scales: Scales) -> None:
         self._lab = lab
-        self._ours = ours
         self._scales = scales
 
     def _twice(
@@ -100,18 +99,23 @@ class Jobs:
             stores=True,
         )
 
-    def small_files(self, paths: list[Path]) -> None:
+    def small_files(self, paths: list[Path], sides: Iterable[Side]) -> None:
         """restic takes the place of Orthanc, which stores only DICOM."""
         folder = self._lab.folder()
         for number, file in enumerate(paths):
             shutil.copy(file, folder / f"{number}{file.suffix}")
         restic = Restic(self._lab)
-        stores = [list(self._ours.cluster.folder.glob("state/scs-*")), [restic.folder]]
+        stores = [
+            list(side.cluster.folder.glob("state/scs-*"))
+            if isinstance(side, Ours)
+            else [restic.folder]
+            for side in sides
+        ]
         before = [_disk_bytes(*folders) for folders in stores]
 
         def work(side: Side) -> int:
-            if side is self._ours:
-                lines = self._ours.cluster.command("upload", folder)
+            if isinstance(side, Ours):
+                lines = side.cluster.command("upload", folder)
                 return sum(line.get("status") == "stored" for line in lines)
             summary = restic.command("backup", "--json", "--quiet", folder).splitlines()[-1]
             return int(json.loads(summary)["files_new"])

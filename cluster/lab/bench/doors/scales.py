@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from cluster.lab.bench.doors.sides import Side
+from cluster.lab.bench.doors.sides import Ours, Side
 from cluster.lab.bench.series.meter import Meter
 from cluster.lab.harness import COMMAND_SECONDS, Failure, wait_for
 
@@ -81,7 +81,7 @@ class Scales:
                 self._settle(number, 0)
                 if stores:
                     side.finish()
-                    self._settle(number, OPENING_SECONDS if number == 0 else 0)
+                    self._settle(number, OPENING_SECONDS if isinstance(side, Ours) else 0)
 
             roles = self._meters[number].by_role(complete, count)
             [(answer, wait, client)] = answers

@@ -12,20 +12,10 @@ import pydicom
 import urllib3
 from numpy.typing import NDArray
 
-from cluster.lab.bench.series.meter import nodes
 from cluster.lab.dicom.objects import decoded
 from cluster.lab.dicom.sites import Sites
-from cluster.lab.dicom.workstation import NO_DELAY
-from cluster.lab.harness import (
-    COMMAND_SECONDS,
-    HOST,
-    Failure,
-    Lab,
-    free_port,
-    listens,
-    run,
-    wait_for,
-)
+from cluster.lab.harness import COMMAND_SECONDS, HOST, Failure, Lab, free_port, run, wait_for
+from cluster.lab.harness.orthanc import NO_DELAY, start_orthanc
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -105,11 +95,12 @@ class Ours(Side):
         self.sites = Sites(lab, *options, **tables)
         self.cluster = self.sites.cluster
         self._gateway = self.sites.gateway
+        self._gateway.programs = lab.programs
         self._gateway.start(lab)
         self._gateway.let_read(STATION, "station")
         self.dicom_port = self._gateway.port
         self.station_port = self._gateway.pacs_port
-        self.pids = nodes(self.cluster) | {"pacs-1": self._gateway.process.pid}
+        self.pids = self.cluster.pids() | {"pacs-1": self._gateway.process.pid}
         root, token = self.sites.home
         super().__init__(root, {"Authorization": f"Bearer {token}"})
 
@@ -139,26 +130,16 @@ class Orthanc(Side):
     title = "ORTHANC"
 
     def __init__(self, lab: Lab, station_port: int) -> None:
-        folder = lab.folder()
-        port = free_port()
         self.dicom_port = free_port()
         self.station_port = station_port
         settings = {
-            "HttpPort": port,
             "DicomPort": self.dicom_port,
             "DicomModalities": {"station": [STATION, HOST, station_port]},
             "Plugins": ["/usr/share/orthanc/plugins/libOrthancDicomWeb.so"],
         }
-        (folder / "orthanc.json").write_text(json.dumps(settings))
-        process = lab.start(
-            "/usr/sbin/Orthanc",
-            "orthanc.json",
-            cwd=folder,
-            environment=NO_DELAY,
-            ready=lambda: listens(port) and listens(self.dicom_port),
-        )
+        process, url = start_orthanc(lab, lab.folder(), settings)
         self.pids = {"orthanc": process.pid}
-        self.root = f"http://{HOST}:{port}/dicom-web"
+        self.root = f"{url}/dicom-web"
         super().__init__(self.root, {})
 
     def _path(self, series: str) -> str:

@@ -16,6 +16,7 @@ import time
 
 from cluster.lab.bench import machine
 from cluster.lab.bench.rpc import tls_probe
+from cluster.lab.harness import processor_seconds
 
 _HERE = pathlib.Path(__file__).resolve().parent
 _ROOT = _HERE.parents[3]
@@ -127,7 +128,7 @@ class Server:
 
     def load(self, cell, seconds, warmup, port=None):
         """Runs the program's own load generator. Returns its figures."""
-        before = machine.process_seconds(self._process.pid)
+        before = processor_seconds(self._process.pid)
         command = self.peer.command(
             "load",
             self._certificates,
@@ -149,7 +150,7 @@ class Server:
         try:
             figures = json.loads(done.stdout.splitlines()[-1])
             calls, rate = figures["calls"], float(figures["calls_per_s"])
-            server_seconds = machine.process_seconds(self._process.pid) - before
+            server_seconds = processor_seconds(self._process.pid) - before
             both = server_seconds + float(figures["client_cpu_s"])
         except (IndexError, KeyError, TypeError, ValueError, OSError) as problem:
             raise PeerFailed(

@@ -15,8 +15,6 @@
              needs disk for four times the master's state
   library    the first page and searches by name, with 400,000 synthetic series of three slices
   kills      kills owner, leader or slave before each fsync, and fails if a file is harmed
-  earlier    storing and fetching a series, beside the commit of --before
-  idle       an idle cluster, beside the commit of --before
 
 The steps repeat the slices of SERIES under new UIDs. Costs are the processor time of all servers
 and their children, without clients and without the idle load. Both sides take turns. A ratio is
@@ -36,14 +34,14 @@ import tempfile
 from cluster.chaos import isolation
 from cluster.lab.bench import machine
 from cluster.lab.bench.series import hospital, kills, large, precision, queries, storage
-from cluster.lab.harness import ROOT, DevCluster, Failure
+from cluster.lab.harness import PROGRAMS, DevCluster, Failure
 
 STEPS = {
     step.__name__: step
     for step in (
         storage.minio, queries.queries, storage.sizes, storage.singly, storage.rebuild,
-        storage.earlier, storage.repair, large.large, precision.precision, hospital.hospital,
-        hospital.library, hospital.journal, kills.kills, storage.master, storage.idle)
+        storage.repair, large.large, precision.precision, hospital.hospital,
+        hospital.library, hospital.journal, kills.kills, storage.master)
 }
 
 
@@ -55,10 +53,9 @@ class Run:
     scratch: pathlib.Path
     figures: dict
 
-    def cluster(self, *options, before=False, web=False):
-        programs = self.options.before if before else self.options.programs
-        folder = self.scratch / ("before" if before else "now")
-        return DevCluster(programs, folder, *["--no-web"] * (not web), "--wait", 300, *options)
+    def cluster(self, *options, web=False):
+        options = (*["--no-web"] * (not web), "--wait", 300, *options)
+        return DevCluster(PROGRAMS, self.scratch / "cluster", *options)
 
     def report(self, key, text, value, goal=None, detail=""):
         """All goals are upper limits."""
@@ -74,7 +71,6 @@ def arguments():
     parser.add_argument("steps", nargs="*", metavar="STEP", help=", ".join(STEPS))
     parser.add_argument("--series", required=True, help="a folder with uncompressed slices")
     parser.add_argument("--data", help="the folder with tmri and flair")
-    parser.add_argument("--before", help="the programs of an earlier commit")
     parser.add_argument("--encoder", help="the encoder's file, to measure with it too")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--gib", type=float, default=4, help="the size of the large file")
@@ -82,17 +78,13 @@ def arguments():
     parser.add_argument("--victim", choices=("mo-1", "leader", "scs-1"), help="kill only this one")
     parser.add_argument("--dir", default=".", help="a folder on the disk to use")
     options = parser.parse_args()
-    options.programs = os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release"
-    options.steps = options.steps or [
-        one for one in STEPS if options.before or one not in ("earlier", "idle")]
+    options.steps = options.steps or list(STEPS)
     if unknown := set(options.steps) - set(STEPS):
         parser.error(f"there is no step {min(unknown)}")
     if not os.path.isdir(options.series):
         parser.error("SERIES must be a folder with the slices of one series")
     if {"queries", "precision"} & set(options.steps) and not options.data:
         parser.error("the steps queries and precision need DATA, the folder with tmri and flair")
-    if {"earlier", "idle"} & set(options.steps) and not options.before:
-        parser.error("the steps earlier and idle need --before")
     if {"precision", "master"} & set(options.steps) and not options.encoder:
         parser.error("precision and master need --encoder; see 'sfmedir admin model fetch'")
     if "minio" in options.steps and not shutil.which("minio"):

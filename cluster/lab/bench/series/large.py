@@ -8,7 +8,6 @@ import subprocess
 import pydicom
 
 from cluster.lab.bench.series import slices
-from cluster.lab.bench.series.meter import nodes
 from cluster.lab.eval.paper.calls import connect
 from cluster.lab.harness import COMMAND_SECONDS, Failure, wait_for
 
@@ -22,7 +21,7 @@ def _number(pid, file, key):
 
 def _report_memory(run, cluster, key, text, work):
     """Reports by how much the peak of a daemon exceeds its memory before."""
-    pids = nodes(cluster)
+    pids = cluster.pids()
     for pid in pids.values():
         pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")
     before = {node: _number(pid, "status", "VmRSS") for node, pid in pids.items()}
@@ -36,7 +35,7 @@ def _report_memory(run, cluster, key, text, work):
 
 def _frame_mib(cluster, image, number):
     """Returns what the slaves read from their files and sockets for one frame."""
-    slaves = [pid for node, pid in nodes(cluster).items() if node.startswith("scs")]
+    slaves = [pid for node, pid in cluster.pids().items() if node.startswith("scs")]
 
     def read():
         return sum(_number(pid, "io", "rchar") for pid in slaves)

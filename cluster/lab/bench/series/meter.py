@@ -1,37 +1,11 @@
 """Processor time of servers, without what they use when idle."""
 
-import contextlib
-import pathlib
 import statistics
 import time
 
+from cluster.lab.harness import processor_seconds
+
 IDLE_SECONDS = 3
-
-
-def nodes(cluster):
-    """Returns the process id of each daemon."""
-    names = (path.stem for path in sorted((cluster.folder / "run").glob("*-*.json")))
-    return {name: cluster.pid(name) for name in names}
-
-
-def _milliseconds(pid):
-    """Includes children, because the daemons decode pictures in processes of their own."""
-    total = 0
-    with contextlib.suppress(OSError):
-        # The clock of clock_getcpuclockid(3), which Python lacks.
-        total = time.clock_gettime_ns(~pid << 3 | 2) / 1e6
-        ended = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-        total += 10 * sum(map(int, ended))
-    return total
-
-
-def _family(pid):
-    family = [pid]
-    for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError):
-            if stat.read_text().rpartition(")")[2].split()[1] == str(pid):
-                family.append(int(stat.parent.name))
-    return family
 
 
 class Meter:
@@ -45,7 +19,7 @@ class Meter:
         totals = {}
         for name, pid in self._pids.items():
             role = name.rsplit("-", 1)[0]
-            totals[role] = totals.get(role, 0) + sum(map(_milliseconds, _family(pid)))
+            totals[role] = totals.get(role, 0) + 1000 * processor_seconds(pid)
         return totals
 
     def by_role(self, work, count):

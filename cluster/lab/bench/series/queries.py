@@ -8,7 +8,7 @@ import random
 import socket
 import ssl
 
-from cluster.lab.bench.series.meter import Meter, compare, nodes
+from cluster.lab.bench.series.meter import Meter, compare
 from cluster.lab.bench.series.object_store import certificate
 from cluster.lab.eval.paper.calls import connect
 from cluster.lab.eval.peers import manifest
@@ -81,7 +81,7 @@ class _Site:
         with connect(cluster) as connection:
             for picture, by_code in itertools.product(pictures, (False, True)):
                 query(connection, picture, 10, with_files=True, by_code=by_code)
-        self._meter = Meter(nodes(cluster))
+        self._meter = Meter(cluster.pids())
 
     def cost(self, count, **options):
         pictures = self._pictures * REPEATS
@@ -89,10 +89,6 @@ class _Site:
             return self._meter.by_role(
                 lambda: [query(connection, one, count, **options) for one in pictures],
                 len(pictures))
-
-    def cost_of_originals(self):
-        both, alone = self.cost(10, with_files=True), self.cost(10)
-        return {role: both[role] - alone[role] for role in both}
 
 
 def queries(run):
@@ -118,9 +114,3 @@ def queries(run):
             for _ in rounds)))
         text = "search by code with 5 originals, to one server"
         run.report("query_vs_server", text, ratio, 2, detail)
-        if run.options.before:
-            before = _Site(stack.enter_context(run.cluster(before=True)), stored, pictures)
-            ratio, detail = compare(*zip(*(
-                (now.cost_of_originals(), before.cost_of_originals()) for _ in rounds)))
-            text = "ten originals beyond the query, to before"
-            run.report("originals_vs_before", text, ratio, 0.3, detail)

@@ -22,6 +22,12 @@ def real(folder):
     return [path for _, path in sorted(max(series.values(), key=len))]
 
 
+def whole(sources):
+    """Public series have slices that are cut off. Returns the others."""
+    size = max(path.stat().st_size for path in sources)
+    return [path for path in sources if path.stat().st_size > 0.99 * size]
+
+
 def _of_new_patient(slices):
     study, series = pydicom.uid.generate_uid(), pydicom.uid.generate_uid()
     for number, one in enumerate(slices, 1):

@@ -5,17 +5,14 @@ import pathlib
 import shutil
 import signal
 import sys
-import time
 
 from cluster.lab.bench.series import slices
 from cluster.lab.bench.series.master_state import ask
-from cluster.lab.bench.series.meter import Meter, compare, nodes
+from cluster.lab.bench.series.meter import Meter, compare
 from cluster.lab.bench.series.object_store import ObjectStore
 from cluster.lab.harness import Failure, json_lines, processes, timed, wait_for
 
 SLICES = 300
-# The site opens a new object within this time.
-OPENING_SECONDS = 11
 # A process of its own, because the kernel keeps only the largest peak of all children.
 PRINT_PEAK_KIB = """import resource, subprocess, sys
 subprocess.run(sys.argv[1:], check=True)
@@ -37,7 +34,7 @@ def minio(run):
         _fetch(cluster, warm, out)
         peer.store(warm)
         peer.fetch(warm)
-        ours, theirs, rounds = Meter(nodes(cluster)), Meter(peer.pids), []
+        ours, theirs, rounds = Meter(cluster.pids()), Meter(peer.pids), []
         for number in range(run.options.rounds):
             paths = slices.write(sources, run.scratch / f"series-{number}", SLICES)
             rounds.append([
@@ -52,39 +49,6 @@ def minio(run):
     run.report("store_vs_minio", "store a series, to MinIO", ratio, goals[0], detail)
     ratio, detail = compare(*costs[2:])
     run.report("fetch_vs_minio", "fetch it for the first time, to MinIO", ratio, goals[1], detail)
-
-
-def earlier(run):
-    """A fixed threshold keeps chance out of both ratios."""
-    sources, out = slices.real(run.options.series), run.scratch / "fetched"
-    options = ("--threshold", 3, "--shadows", 5, "--encoder", run.options.encoder or "none")
-
-    def store(cluster, paths):
-        cluster.command("upload", "--wait", *paths)
-        time.sleep(OPENING_SECONDS)
-
-    with run.cluster(*options) as now, run.cluster(*options, before=True) as before:
-        warm = slices.write(sources, run.scratch / "warm", 20)
-        for cluster in (now, before):
-            store(cluster, warm)
-            _fetch(cluster, warm, out)
-        meters = {cluster: Meter(nodes(cluster), OPENING_SECONDS) for cluster in (now, before)}
-        stores, fetches = {now: [], before: []}, {now: [], before: []}
-        for number in range(run.options.rounds):
-            paths = slices.write(sources, run.scratch / "series", len(sources))
-            for cluster in (now, before) if number % 2 else (before, now):
-                measure = meters[cluster].by_role
-                stores[cluster].append(measure(lambda: store(cluster, paths), len(paths)))
-                fetches[cluster].append(measure(lambda: _fetch(cluster, paths, out), len(paths)))
-            shutil.rmtree(run.scratch / "series")
-        ours, theirs = (
-            sum(path.stat().st_size for path in cluster.folder.glob("state/scs-*/**/*.segment"))
-            for cluster in (now, before))
-    for name, costs in (("store", stores), ("fetch", fetches)):
-        ratio, detail = compare(costs[now], costs[before])
-        run.report(f"{name}_vs_before", f"{name} a series, to before", ratio, 1.1, detail)
-    run.report("bytes_vs_before", "bytes of all segments, to before", ours / theirs, 1.02,
-               f"{ours:,} : {theirs:,}")
 
 
 def _slaves(cluster, key):
@@ -138,19 +102,6 @@ def master(run):
                f"{embedded:.0f} key slices in {len(sources)}")
 
 
-def idle(run):
-    """Both clusters have a series and a web server, and are measured in turn."""
-    paths = slices.write(slices.real(run.options.series), run.scratch / "series", 40)
-    with run.cluster(web=True) as now, run.cluster(web=True, before=True) as before:
-        for cluster in (now, before):
-            cluster.command("upload", *paths)
-        time.sleep(OPENING_SECONDS)
-        rounds = [[Meter(nodes(cluster), 10).idle for cluster in (now, before)]
-                  for _ in range(run.options.rounds)]
-    ratio, detail = compare(*zip(*rounds))
-    run.report("idle_vs_before", "a second of an idle cluster, to before", ratio, 0.5, detail)
-
-
 def singly(run):
     paths = slices.write(slices.real(run.options.series), run.scratch / "series", SLICES)
     with run.cluster() as cluster:
@@ -187,30 +138,21 @@ def rebuild(run):
                    100 * read / stored, 1, f"{read:,} of {stored:,}")
 
 
-def _repair(run, before):
-    """Returns the costs for each slice that has lost a shadow."""
-    with run.cluster("--repair-after", 5, before=before) as cluster:
+def repair(run):
+    with run.cluster("--repair-after", 5) as cluster:
         _store_series(run, cluster)
         shadows = _slaves(cluster, "shadows")
         victim = max(shadows, key=shadows.get)
         slices_of_shadow = SLICES * run.options.rounds / ask(cluster, "count(*) FROM epochs")
-        meter = Meter({node: pid for node, pid in nodes(cluster).items() if node != victim})
+        meter = Meter({node: pid for node, pid in cluster.pids().items() if node != victim})
 
         def repaired():
             now = _slaves(cluster, "shadows")
             return sum(now.values()) - now[victim] >= sum(shadows.values())
 
         def lose():
-            # The programs of --before may lack `dev down --kill`.
             os.kill(cluster.pid(victim), signal.SIGKILL)
             wait_for("the end of the repair", repaired, pause=8, seconds=900)
 
-        return meter.by_role(lose, shadows[victim] * slices_of_shadow)
-
-
-def repair(run):
-    now = _repair(run, before=False)
-    run.report("repair_ms", "ms to repair a slice", sum(now.values()))
-    if run.options.before:
-        ratio, detail = compare([now], [_repair(run, before=True)])
-        run.report("repair_vs_before", "the same, to before", ratio, 0.1, detail)
+        costs = meter.by_role(lose, shadows[victim] * slices_of_shadow)
+    run.report("repair_ms", "ms to repair a slice that has lost a shadow", sum(costs.values()))

@@ -6,8 +6,8 @@ from cluster.lab.bench.doors.sides import STATION
 from cluster.lab.bench.sweep.inputs import COPIED, ENDS, SERIES, Input
 from cluster.lab.bench.sweep.site import Job, Site
 from cluster.lab.dicom.sites import Archive
-from cluster.lab.dicom.workstation import NO_DELAY
 from cluster.lab.harness import HOST, Failure, kill, run, wait_for
+from cluster.lab.harness.orthanc import NO_DELAY
 
 
 def _ask(site: Site, program: str, level: str, keys: Sequence[str], *options: object) -> None:

@@ -14,7 +14,7 @@ from cluster.lab.harness import Failure
 
 MR_SLICES = 40
 MULTI_FRAME_BYTES = 50 << 20
-# Inputs with one series. Jobs that store a new copy leave the CT to the benchmark `doors`.
+# Inputs with one series. Jobs that store a new copy leave the CT to the door `store`.
 COPIED = ("slice", "mr", "frames")
 SERIES = (*COPIED, "ct")
 ALL = (*SERIES, "mixed")
@@ -64,9 +64,7 @@ def _largest_mr(files: list[Path]) -> list[Path]:
 
 def make_inputs(root: Path, ct: Path, mixed: Path) -> list[Input]:
     sources = slices.real(ct)
-    # Public series have slices that are cut off.
-    size = max(file.stat().st_size for file in sources)
-    whole = [file for file in sources if file.stat().st_size > 0.99 * size]
+    whole = slices.whole(sources)
     files = real_files(mixed)
     mr = _largest_mr(files)
     slices.write(mr, root / "slice", 1)

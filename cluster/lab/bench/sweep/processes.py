@@ -8,16 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from cluster.lab.harness import peak_mebibytes
-
-
-def _children() -> dict[int, list[int]]:
-    children = collections.defaultdict(list)
-    for stat in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError):
-            children[int(stat.read_text().rpartition(")")[2].split()[1])].append(
-                int(stat.parent.name)
-            )
-    return children
+from cluster.lab.harness.usage import family
 
 
 def _proportional_mebibytes(pid: int) -> float:
@@ -31,18 +22,16 @@ class Processes:
         """`pids` returns the present process of each daemon."""
         self._pids = pids
         self._peaks: dict[tuple[str, bool], float] = collections.defaultdict(float)
-        children = _children()
         self._at_start = {
-            name.rsplit("-", 1)[0]: sum(map(_proportional_mebibytes, (pid, *children[pid])))
+            name.rsplit("-", 1)[0]: sum(map(_proportional_mebibytes, family(pid)))
             for name, pid in pids().items()
         }
 
     def sample(self) -> dict[int, float]:
         """Notes the peaks of memory. Returns the processor milliseconds of each process."""
-        children = _children()
         used = {}
         for name, daemon in self._pids().items():
-            for pid in (daemon, *children[daemon]):
+            for pid in family(daemon):
                 # A reader may end at any time.
                 with contextlib.suppress(OSError, TypeError):
                     # The clock of clock_getcpuclockid(3), which Python lacks.

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 from cluster.lab.bench.doors.sides import Ours
-from cluster.lab.bench.series.meter import nodes
 from cluster.lab.bench.sweep.inputs import Input
 from cluster.lab.bench.sweep.processes import Processes
 from cluster.lab.buckets.servers import Proxy, Server
@@ -60,7 +59,7 @@ class Site:
         self.python = self.doors.sites.python
         self._client = lab.enter_context(http(root.replace("/dicomweb", "/api"), token))
         self.processes = Processes(
-            lambda: nodes(self.cluster) | {"pacs-1": self.gateway.process.pid}
+            lambda: self.cluster.pids() | {"pacs-1": self.gateway.process.pid}
         )
         self._scratch = lab.folder()
         self.start_watch()

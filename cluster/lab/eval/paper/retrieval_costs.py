@@ -5,9 +5,9 @@ import time
 
 from cluster.chaos import delays
 from cluster.chaos.disks import compile_library
-from cluster.lab.bench.machine import process_seconds
 from cluster.lab.eval.paper.retrieval_load import RESULTS, timing
 from cluster.lab.eval.paper.running import ROOT, Failure
+from cluster.lab.harness import processor_seconds
 
 METER = ROOT / "cluster/lab/eval/paper/transport_meter.c"
 # The layout of the counters in transport_meter.c.
@@ -60,7 +60,7 @@ class CostMeter:
             "network_ms": sockets / 1e6,
             "tls_ms": tls / 1e6,
             "sent_bytes": sent,
-            "daemons_ms": 1000 * sum(map(process_seconds, self._pids)),
+            "daemons_ms": 1000 * processor_seconds(*self._pids),
             "client_ms": 1000 * time.thread_time(),
         }
 

@@ -14,15 +14,11 @@ import tomllib
 from cluster.chaos.daemons import Daemon
 from cluster.chaos.disks import compile_library
 from cluster.lab.harness import HOST, PROGRAMS, Failure, free_port, listens, wait_for
+from cluster.lab.harness.usage import process_status
 from cluster.lab.train.federation.programs import HERE, sfmedir
 
 # The prefixes of their participants' names. The first is the site "main".
 SITES = ["", "north/", "east/", "south/", "west/"]
-
-
-def process_status(pid):
-    """The fields of /proc/PID/stat after the name: state, parent, and so on."""
-    return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
 
 
 def cpu_seconds(pid):
