@@ -10,13 +10,17 @@ import io
 import itertools
 import re
 
+import pytest
+
 from cluster.lab.dicom.objects import encoded, scan
 from cluster.lab.harness import COMMAND_SECONDS, DEFAULT_MODEL, PROGRAMS, ROOT, DevCluster, run
 
 TUTORIAL = ROOT / "docs/start/tutorial.md"
 # Each guide begins with the state that the earlier ones have left.
-GUIDES = [
-    ROOT / f"docs/use/{name}.md" for name in ("page", "search", "research", "undo-and-leave")]
+NAMES = ("page", "search", "findings", "priors", "handover", "research", "undo-and-leave")
+GUIDES = [ROOT / f"docs/use/{name}.md" for name in NAMES]
+# Their examples in Python need an id that the reader chooses.
+WITH_OWN_IDS = ("priors", "handover")
 PATIENTS = ROOT / "docs/use/patients.md"
 PYTHON_README = ROOT / "Clients/python/README.md"
 
@@ -84,14 +88,18 @@ class Reader:
 
 def _use_token(cluster, monkeypatch, *roles):
     """Does what the page's view Tokens does, and sets the variables that it shows."""
-    with contextlib.closing(cluster.session()) as session:
-        answer = session.post("tokens", json={"name": "guide", "roles": roles, "days": 1})
-        monkeypatch.setenv("SFMEDIR_TOKEN", answer.raise_for_status().json()["token"])
-        monkeypatch.setenv("SFMEDIR_URL", str(session.base_url.join("/")))
+    url, token = cluster.token(roles)
+    monkeypatch.setenv("SFMEDIR_TOKEN", token)
+    monkeypatch.setenv("SFMEDIR_URL", url)
+
+
+@pytest.mark.short
+def test_a_test_follows_each_guide_that_has_commands():
+    guides = {page for page in ROOT.glob("docs/use/*.md") if "```sh\n" in page.read_text()}
+    assert guides == {*GUIDES, PATIENTS, ROOT / "docs/use/dicomweb.md"}
 
 
 def test_the_guides_work_as_they_are_written(lab, encoder, monkeypatch):
-    assert set(ROOT.glob("docs/use/*.md")) == {*GUIDES, PATIENTS, ROOT / "docs/use/dicomweb.md"}
     folder = lab.folder()
     cluster = DevCluster(PROGRAMS, folder / "sfmedir-dev")
     lab.callback(cluster.dev, "down", check=False)
@@ -101,7 +109,7 @@ def test_the_guides_work_as_they_are_written(lab, encoder, monkeypatch):
     reader.shell("sfmedir dev up")
     _use_token(cluster, monkeypatch, "researcher")
     for guide in GUIDES:
-        reader.follow(guide)
+        reader.follow(guide, ("sh",) if guide.stem in WITH_OWN_IDS else ("sh", "python"))
     _use_token(cluster, monkeypatch, "reader", "uploader")
     reader.follow(PYTHON_README, languages=("python",))
 

@@ -13,7 +13,11 @@ from cluster.lab.harness import source_copy
 from .planted import FAULTS
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-ROLES = ["KeyControl", "ImageOwner", "ImageUser", "MasterCloud", "MasterState", "SlaveCloud"]
+ROLES = sorted(
+    folder.name
+    for folder in ROOT.glob("Sources/Roles/*")
+    if re.match(r"Image|KeyControl|Master|Owner|SlaveCloud|User", folder.name)
+)
 MANIFEST_ADDITION = f"""
 for target in package.targets where {json.dumps(ROLES)}.contains(target.name) {{
   target.swiftSettings! += [.unsafeFlags(["-profile-generate", "-profile-coverage-mapping"])]
