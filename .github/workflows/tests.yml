@@ -32,6 +32,10 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # .ci/run compares with an earlier commit.
+          fetch-depth: 0
       - uses: ./.github/actions/prepare
       - run: make check WHAT=workflows
-      - run: .ci/run
+      - run: .ci/run ${{ github.ref_type == 'tag' && '--all' || '' }}
+        env:
+          SFMEDIR_CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}

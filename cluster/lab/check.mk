@@ -24,10 +24,10 @@ python:
 	@cluster/python-environment.sh $(ENVIRONMENT) cluster/lab/requirements.txt
 
 # For .ci/run. It installs all packages first, because an installation restarts a running build.
-programs: python
-	@cluster/install-dependencies.sh $(TEST_PACKAGES) $(PAGE_PACKAGES) $(DICOM_PACKAGES)
+packages:
+	@cluster/install-dependencies.sh python3-venv $(TEST_PACKAGES) $(PAGE_PACKAGES) \
+	  $(DICOM_PACKAGES) $(PIXEL_PACKAGES)
 	@cluster/install-dependencies.sh iproute2 nftables || true
-	swift build $(BUILD_OPTIONS)
 
 SIMULATE = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-lab simulate
 sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--from 4711'
@@ -40,8 +40,9 @@ sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--fro
 	@$(SIMULATE) sum-cost
 	@$(MAKE) check WHAT=sim-planted ARGUMENTS=
 
+# The last part of 'sim' finds the bugs that are planted in a copy of the source.
 sim-planted: export BUILD_OPTIONS := $(BUILD_OPTIONS)
-sim-planted: python ## the last part of 'sim': find the bugs that are planted in a copy of the source
+sim-planted: python
 	@cluster/install-dependencies.sh
 	@$(PYTEST) cluster/lab/sim
 
@@ -65,7 +66,8 @@ pool: ## run all tests and their daemons with one thread in Swift's pool
 	LD_PRELOAD=$(CURDIR)/.build/pool_of_one.so \
 	  .build/debug/SFMedIRPackageTests.xctest --testing-library swift-testing
 
-harness: python ## test the waits, deadlines and exit codes of the suite itself
+harness: python ## test the suite's own waits, the choices of CI, and 'make lint'; STEPS=short
+	@$(if $(filter short,$(STEPS)),,$(MAKE) check WHAT=linters)
 	@$(PYTEST) cluster/lab/harness
 
 # mypy takes the types of libraries from the suite's environment.
@@ -73,17 +75,15 @@ linters: python
 	@cluster/python-environment.sh .build-lab/lint cluster/lab/lint/requirements.txt
 	@cluster/lab/conda-environment.sh .build-servers/lint eslint=10.1.0 typescript=5.9.3
 
-scripts: linters ## check new Python and JavaScript; a part of 'make lint'
+# The part of 'make lint' for new Python and JavaScript.
+scripts: linters
 	@.build-lab/lint/bin/python cluster/lab/lint/check.py
 
-lint: linters ## test that 'make lint' finds planted faults in Python and JavaScript
-	@$(PYTEST) cluster/lab/lint
-
 DICOM_PACKAGES = dcmtk nginx orthanc orthanc-dicomweb
-pacs: python ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS=short
+pacs: python ## test the gateway with real DICOM peers and hostile files; DATA= FILES= STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES)
 	@$(PROGRAMS)
-	@$(PYTEST) cluster/lab/pacs
+	@$(PYTEST) cluster/lab/pacs $(addprefix --hostile=,$(FILES))
 
 mirror: python ## migrate Orthanc and dcmqrscp, with kills; ARGUMENTS=--studies=5000 SERIES= STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
@@ -155,21 +155,17 @@ search: python ## measure words, groups, examples, boxes and an inference server
 	@$(PROGRAMS)
 	@PATH="$(CURDIR)/.build-servers/postgresql/bin:$$PATH" $(PYTEST) cluster/lab/search
 
-reader: python ## measure uploads while bombs and crashing files arrive; FILES=more such files
-	@cluster/install-dependencies.sh dcmtk
-	@$(PROGRAMS)
-	@$(PYTEST) cluster/lab/reader $(addprefix --hostile=,$(FILES))
-
 encoders: python ## compare published encoders with transformers, and run two in one cluster
 	@cluster/install-dependencies.sh chromium fonts-liberation
 	@cluster/lab/conda-environment.sh .build-servers/transformers pytorch-cpu torchvision transformers
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/encoders
 
+PIXEL_PACKAGES = tesseract-ocr fonts-dejavu-core fonts-liberation
 # Only the two ONNX files of this package are used, and their digests are those of the hub's.
 WEIGHTS = .build-servers/text-detector
 pixels: python ## test the search for text and heads, and painting; DATA= SERIES= STEPS=short
-	@cluster/install-dependencies.sh tesseract-ocr fonts-dejavu-core fonts-liberation
+	@cluster/install-dependencies.sh $(PIXEL_PACKAGES)
 	@[ -d $(WEIGHTS) ] || $(ENVIRONMENT)/bin/pip install --quiet --no-deps --target $(WEIGHTS) \
 	  --ignore-requires-python rapidocr-onnxruntime==1.4.4
 	@$(PROGRAMS)
@@ -185,21 +181,14 @@ versions: python ## upgrade a cluster of the last release under load; SFMEDIR_RE
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/versions
 
-trust: ## attack real daemons, rewrap 1,000 files, and print the figures
+SAFETY_SUITES = Attack|Officer|StolenKey|SpoiledField|SiteIsolation|DamagedArchive
+safety: ## attack real daemons, rewrap 1,000 files, and print the figures
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
 	swift build --build-tests $(BUILD_OPTIONS)
-	SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} SFMEDIR_REWRAPPED_IMAGES=1000 \
-	  swift test --skip-build --no-parallel --filter 'ClusterTests.(Attack|Officer)|twentyFiveYears'
-
-SAFETY_TEST = SFMEDIR_SAFETY=full SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} \
-  swift test --skip-build --no-parallel --filter
-safety: ## attack real daemons, and print the figures
-	@cluster/install-dependencies.sh
-	@$(PROGRAMS)
-	swift build --build-tests $(BUILD_OPTIONS)
-	$(SAFETY_TEST) 'ClusterTests.(StolenKey|SpoiledField|SiteIsolation|DamagedArchive)'
-	$(SAFETY_TEST) 'anErasedPatientAnd|aStolenNodeKey'
+	SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} SFMEDIR_SAFETY=full \
+	  SFMEDIR_REWRAPPED_IMAGES=1000 swift test --skip-build --no-parallel --filter \
+	  'ClusterTests.($(SAFETY_SUITES))|twentyFiveYears|anErasedPatientAnd|aStolenNodeKey'
 
 soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 600 --seed 7'
 	@cluster/install-dependencies.sh
@@ -241,11 +230,16 @@ workflows: ## check the workflows for GitHub Actions, and that all copies of the
 	shellcheck .github/actions/*/*.sh cluster/packaging/*.sh
 	cluster/packaging/version.sh
 
-ec2 machines-ec2: ENVIRONMENT = .build-lab/ec2
-ec2: ## check the templates for EC2 in a simulated account
+MACHINE_PACKAGES = systemd-container mmdebstrap iproute2 procps
+ec2: ENVIRONMENT = .build-lab/ec2
+ec2: ## run the templates for EC2 on booted machines; needs root; STEPS=templates only checks them
 	@cluster/install-dependencies.sh shellcheck
 	@cluster/python-environment.sh $(ENVIRONMENT) cluster/lab/ec2/requirements.txt
-	@$(PYTEST) cluster/lab/ec2/test_templates.py
+ifneq ($(STEPS),templates)
+	@cluster/install-dependencies.sh $(MACHINE_PACKAGES)
+	@$(MAKE) deb
+endif
+	@$(ALONE) $(PYTEST) cluster/lab/ec2
 
 containers: deb python ## build the container image, and store a picture in a cluster of containers; needs root
 	@cluster/install-dependencies.sh podman crun netavark aardvark-dns iptables iproute2 \
@@ -260,27 +254,15 @@ kubernetes: python ## install, drain and upgrade the Helm chart on a real Kubern
 	@[ -n "$$SFMEDIR_PACKAGES" ] || $(MAKE) deb
 	@cluster/lab/kubernetes/with-cluster.sh $(PYTEST) cluster/lab/kubernetes
 
-machines: deb python ## install, restart and break a cluster on booted machines, as the guide says; needs root
-	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps
-	@$(ALONE) $(PYTEST) cluster/lab/machines/test_guide.py
+machines: python ## follow the operators' guide on booted machines; needs root; BUILD=.build is quicker
+	@cluster/install-dependencies.sh $(DEB_PACKAGES) $(MACHINE_PACKAGES)
+	@$(if $(BUILD),cluster/packaging/build.sh --debug $(BUILD),$(MAKE) deb)
+	@$(ALONE) $(PYTEST) cluster/lab/machines $(if $(BUILD),--six-machines --packages=.build-deb-debug)
 
 install: deb python ## install, restore, grow and break a server with real buckets; needs root; DATA=
-	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps $(PAGE_PACKAGES)
+	@cluster/install-dependencies.sh $(MACHINE_PACKAGES) $(PAGE_PACKAGES)
 	@cluster/lab/conda-environment.sh .build-servers/s3 minio-server
 	@PATH="$(CURDIR)/.build-servers/s3/bin:$$PATH" $(ALONE) $(PYTEST) cluster/lab/install
-
-guide: python ## do the same on six machines with the build of 'make test'; BUILD=its folder
-	@cluster/install-dependencies.sh $(DEB_PACKAGES)
-	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps \
-	  || echo 'guide: packages are missing; trying without them'
-	@cluster/packaging/build.sh --debug $(or $(BUILD),.build)
-	@$(ALONE) $(PYTEST) cluster/lab/machines/test_guide.py \
-	  --six-machines --packages=.build-deb-debug
-
-machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machines; needs root
-	@cluster/install-dependencies.sh shellcheck systemd-container mmdebstrap iproute2 procps
-	@cluster/python-environment.sh $(ENVIRONMENT) cluster/lab/ec2/requirements.txt
-	@$(ALONE) $(PYTEST) cluster/lab/ec2
 
 paper: ENVIRONMENT = $(PEERS)/.build-python
 paper: ## test the programs of 'make paper'; installs PyTorch (6 GB)

@@ -14,8 +14,8 @@ import Testing
 @testable import KeyControl
 @testable import Keys
 
-/// The attacks of docs/design/security.md against real daemons. `make check WHAT=trust` shows their
-/// figures.
+/// The attacks of docs/design/security.md against real daemons. `make check WHAT=safety` shows
+/// their figures.
 @Suite(.calls, .serialized) struct AttackTests {
   @Test func aClinicianGetsNoTokenNoKeyAndNoForeignImage() async throws {
     try await TestCluster.withSecondSite { cluster, north in

@@ -1,4 +1,4 @@
-"""Honest work while hostile files arrive: `make check WHAT=reader`.
+"""Honest work while hostile files arrive: `make check WHAT=pacs STEPS=hostile_files`.
 
 Two decompression bombs and each of FILES, by default one that crashes OpenJPEG, arrive at the same
 time by upload, by C-STORE and as queries.
@@ -70,8 +70,7 @@ def hostile_files(folder, given_files):
 
 
 def daemons(gateway):
-    files = sorted((gateway.cluster.folder / "run").glob("*.json"))
-    pids = [json.loads(file.read_text())["pid"] for file in files] + [gateway.process.pid]
+    pids = [*gateway.cluster.pids().values(), gateway.process.pid]
     stats = [pathlib.Path(f"/proc/{pid}/stat") for pid in pids]
     return {stat for stat in stats if stat.exists() and stat.read_text().split()[2] != "Z"}
 
