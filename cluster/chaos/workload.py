@@ -154,7 +154,7 @@ class Caller:
         text = done.stderr.decode(errors="replace").strip()
         text = text or next((line["error"] for line in lines if "error" in line), "")
         # During an outage the user's daemon answers from its earlier state, and says so
-        # (docs/design/cache.md). Such an answer proves nothing about the present state.
+        # (docs/design/site.md#the-cache). Such an answer proves nothing about the present state.
         if done.returncode == 0 and any("as_of_milliseconds" in line for line in lines):
             return NOT_AVAILABLE, [], "the answer states an earlier time", invoked, completed
         return done.returncode, lines, text, invoked, completed

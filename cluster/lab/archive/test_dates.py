@@ -1,4 +1,4 @@
-"""Wrong dates and long downtimes (docs/design/clocks.md)."""
+"""Wrong dates and long downtimes (docs/design/archive.md#11-time)."""
 
 import shutil
 

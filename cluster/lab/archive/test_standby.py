@@ -1,4 +1,4 @@
-"""A standby of the key control entity (docs/design/installation.md#the-standby)."""
+"""A standby of the key control entity (docs/design/trust.md#the-standby)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The order, the middle and the compared picture of a series (docs/design/geometry.md)."""
+"""The order, the middle and the compared picture of a series (docs/reference/pictures.md)."""
 
 import collections
 import random

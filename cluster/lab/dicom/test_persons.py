@@ -1,4 +1,4 @@
-"""An erasure and an objection cover one whole person (docs/design/patients.md)."""
+"""An erasure and an objection cover one whole person (docs/use/patients.md)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A researcher learns no name, id or true date by any interface (docs/design/research.md)."""
+"""A researcher learns no name, id or true date by any interface (docs/use/research.md)."""
 
 import json
 import warnings

@@ -1,4 +1,4 @@
-"""What gateway and owner must conclude (docs/design/studies.md)."""
+"""What gateway and owner must conclude (docs/operate/corrections.md)."""
 
 import numpy as np
 import pytest

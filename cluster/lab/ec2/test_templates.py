@@ -1,4 +1,4 @@
-"""The templates of cluster/ec2 in a simulated AWS account: `make check WHAT=ec2`."""
+"""The templates of cluster/ec2 in a simulated account: `make check WHAT=ec2 STEPS=templates`."""
 
 import fnmatch
 import json

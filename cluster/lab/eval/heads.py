@@ -91,7 +91,7 @@ def add_site(site, lab):
 
 
 def pooled_weights(train, classes):
-    """The ridge regression of docs/design/heads.md on all pictures in one place."""
+    """The ridge regression of docs/design/search.md on all pictures in one place."""
     import numpy
     parts = []
     for number, name in enumerate(classes):

@@ -1,4 +1,4 @@
-"""The whole cluster in simulated time (docs/design/simulation.md)."""
+"""The whole cluster in simulated time (docs/design/rpc.md#simulation)."""
 
 import os
 import subprocess

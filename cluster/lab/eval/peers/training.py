@@ -1,4 +1,4 @@
-"""The product's training in PyTorch, for any backbone (docs/design/training.md)."""
+"""The product's training in PyTorch, for any backbone (docs/evaluation/training.md)."""
 
 import dataclasses
 import math
