@@ -265,7 +265,7 @@ package.targets += layer(
     "SitePolicy", "SiteRules", "Words", logging]),
   .target(name: "Catalogue", dependencies: ["Base", "Cases", "Dicom", "Enrollment", "ImageCipher",
     "ImagePipeline", "Imaging", "Keys", "Messages", "PostgreSQL", "RPC", "SQLite", "Similarity",
-    "SiteMessages", "Words"]),
+    "SiteMessages", "SiteRules", "Words"]),
   .target(name: "ImageUser", dependencies: ["Base", "BoundedCache", "Cases", "Catalogue",
     "DaemonSupport", "Dicom", "DicomWeb", "Enrollment", "ImageCipher", "ImageEncoder",
     "ImagePipeline", "Imaging", "Keys", "Messages", "Monitoring", "PictureReading", "RPC",

@@ -28,7 +28,9 @@ struct FileWalk {
     func read(_ take: ([UInt8]) async throws -> Void) async throws {
       wasRead.withLock { $0 = true }
       if let decryption { return try await decryption.value.forEachPiece(take) }
-      try await opened.content(from: source, wholeFileBytes: Self.wholeBytes).forEachPiece(take)
+      try await opened.content(
+        permit: opened.custodyPermit, from: source, wholeFileBytes: Self.wholeBytes
+      ).forEachPiece(take)
     }
 
     /// Reads the encrypted bytes of a small file, and lets another core decrypt them. A failure is
@@ -39,7 +41,9 @@ struct FileWalk {
         let sealed = try? await opened.sealedContent(from: source)
       else { return }
       decryption = Task { [opened, source] in
-        try await opened.content(sealed: sealed, from: source, wholeFileBytes: Self.wholeBytes)
+        try await opened.content(
+          permit: opened.custodyPermit, sealed: sealed, from: source,
+          wholeFileBytes: Self.wholeBytes)
       }
     }
   }

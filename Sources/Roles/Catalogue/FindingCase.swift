@@ -4,6 +4,7 @@ import Messages
 import SQLite
 import Similarity
 import SiteMessages
+import SiteRules
 
 /// A series as the head of findings sees it: its kind, its labels, and which reports it has
 /// (docs/design/search.md#learning-from-reports).
@@ -29,9 +30,11 @@ package struct FindingCase: Sendable {
   fileprivate static let columns =
     "number, name, series.position, series.entry, series.reports, objects.entry"
 
+  /// Returns nil for a series from which the gate lets no head learn.
   fileprivate init?(_ row: any SQLRow) {
     guard let series = try? SeriesEntry(decoding: row.blob(3)),
-      let file = try? FileEntry(decoding: row.blob(5))
+      let file = try? FileEntry(decoding: row.blob(5)),
+      case .success = Gate.decide(Gate.Case(file.metadata, isWithheld: file.withheld), for: .site)
     else { return nil }
     mark = Mark(number: UInt32(clamping: row.integer(0)), name: row.integer(1), files: series.files)
     position = row.integer(2)
@@ -71,16 +74,21 @@ extension CatalogueIndex {
     ).compactMap { $0 }
   }
 
-  /// Returns the series with these numbers, as far as the catalogue still has them.
+  /// Returns the series with these numbers, as far as a head may still learn from them.
   package func findingCases(_ numbers: [UInt32]) throws -> [UInt32: FindingCase] {
+    // The gate sees only the central object, and the facet covers the others.
+    let token = try committed().engine.token(Facet(.consented))
     let found = try rows(
-      "SELECT \(FindingCase.columns) FROM series JOIN objects ON objects.rowid = central",
-      of: numbers, FindingCase.init)
+      """
+      SELECT \(FindingCase.columns)
+      FROM (SELECT * FROM series WHERE facets LIKE '%\(token)%') series
+      JOIN objects ON objects.rowid = central
+      """, of: numbers, FindingCase.init)
     return Dictionary(found.compactMap { $0.map { ($0.mark.number, $0) } }) { $1 }
   }
 
-  /// Returns whether each of these series still has all its files, and a patient who is not
-  /// withheld.
+  /// Returns whether each of these series still has all its files, and the gate still lets a head
+  /// learn from it.
   ///
   /// - Parameter withdrawals: those of ``caseStamp`` at a time when that was so.
   package func keeps(_ all: [FindingCase.Mark], since withdrawals: UInt64) throws -> Bool {
@@ -88,12 +96,9 @@ extension CatalogueIndex {
     let count = caseStamp.withdrawals &- withdrawals
     let lost = count <= log.count ? Set(log.suffix(Int(count))) : nil
     let marks = all.filter { lost?.contains($0.number) ?? true }
-    let token = try committed().engine.token(Facet(.consented))
-    let found = try rows(
-      "SELECT name, entry FROM (SELECT * FROM series WHERE facets LIKE '%\(token)%') series",
-      of: marks.map(\.number)
-    ) { ($0.integer(0), (try? SeriesEntry(decoding: $0.blob(1)))?.files ?? 0) }
-    let files = Dictionary(found) { $1 }
+
+    let present = try findingCases(marks.map(\.number)).values.map(\.mark)
+    let files = Dictionary(present.map { ($0.name, $0.files) }) { $1 }
     return marks.allSatisfy { files[$0.name, default: 0] >= max(1, $0.files) }
   }
 

@@ -172,7 +172,7 @@ actor ObjectOpener {
     opening.content += content
     guard opening.content.count >= file.sealedBytes else { return }
     let sealed = exchange(&opening.content, with: [])
-    _ = try await compute { try file.decrypt(sealed) }
+    _ = try await compute { try file.decrypt(sealed, permit: file.custodyPermit) }
     opening.wholeFiles += 1
   }
 

@@ -270,7 +270,7 @@ struct OwnerFixture: Sendable {
     let stored = try await network.fetch(#require(FileID(id)), as: user)
     let view = try CaseView(stored.record, keys: keys)
     let file = try view.open(#require(stored.record.files.first))
-    return (view, file.metadata, try file.decrypt(stored.sealed))
+    return (view, file.metadata, try file.decrypt(stored.sealed, permit: file.custodyPermit))
   }
 
   /// Fetches as a site with a grant for "research".

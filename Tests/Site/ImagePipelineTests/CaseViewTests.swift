@@ -75,7 +75,8 @@ import Testing
     let view = try object.view(at: "north")
     let file = try view.open(view.record.files[0])
     let seen =
-      try file.decrypt(object.content(of: 0)) + file.metadata.encoded() + view.summary.encoded()
+      try file.decrypt(object.content(of: 0), permit: file.custodyPermit) + file.metadata.encoded()
+      + view.summary.encoded()
     for secret in ["MILLER", "ID-1", "1.4.1.0"] { #expect(seen.firstRange(of: secret.utf8) == nil) }
     #expect(file.identity == nil && view.rows.isEmpty && view.lineage == object.lineage)
     let withoutGrant = TestImages.keys(site: "north", collections: ["default"])
@@ -108,7 +109,8 @@ import Testing
     let view = try CaseView(record, keys: TestImages.keys(site: site))
     let entry = view.entry(of: record.files[0])
     #expect(entry.metadata?.labels == [] && entry.problem != "" && !entry.withheld)
-    _ = try view.open(record.files[0]).decrypt(object.content(of: 0))
+    let file = try view.open(record.files[0])
+    _ = try file.decrypt(object.content(of: 0), permit: file.custodyPermit)
   }
 
   @Test(arguments: [1, 2]) func aSpoiledSeriesOrStudyCountsAsWithheld(row: Int) throws {

@@ -4,6 +4,7 @@ import Keys
 import Messages
 import RPC
 import SiteMessages
+import SiteRules
 import TestScheduling
 import Testing
 
@@ -16,13 +17,34 @@ import Testing
   init() async throws { object = try await TestObject(TestFiles.series(2), into: "research") }
 
   private func read(_ record: ObjectRecord, at site: String) throws -> [UInt8] {
-    try CaseView(record, keys: TestImages.keys(site: site)).open(record.files[0]).decrypt(
-      object.content(of: 0))
+    let file = try CaseView(record, keys: TestImages.keys(site: site)).open(record.files[0])
+    return try file.decrypt(object.content(of: 0), permit: file.custodyPermit)
+  }
+
+  @Test func onlyAPermitThatNamesTheFileOpensIt() async throws {
+    let view = try CaseView(object.record, keys: TestImages.keys())
+    let file = try view.open(object.record.files[0])
+    let sealed = object.content(of: 0)
+    let source: SealedSource = { range in BulkReader(count: range.count) { Array(sealed[range]) } }
+    func permit(naming id: FileID?) throws -> Permit {
+      try Gate.decide(view.gateCase(of: id, nil), for: .browsing).get()
+    }
+    for other in [try permit(naming: nil), try permit(naming: object.fileIDs[1])] {
+      #expect(throws: PipelineError.self) { try file.decrypt(sealed, permit: other) }
+      await #expect(throws: PipelineError.self) {
+        try await file.content(permit: other, from: source, wholeFileBytes: 1 << 20)
+      }
+      await #expect(throws: PipelineError.self) {
+        try await file.header(permit: other, from: source)
+      }
+    }
+    #expect(try file.decrypt(sealed, permit: permit(naming: file.id)) == TestFiles.series(2)[0])
   }
 
   @Test func filesFromBeforeAKeyRotationOpen() throws {
     let file = try object.opened(keys: TestImages.keys(imageVersions: 2))
-    #expect(try file.decrypt(object.content(of: 0)) == TestFiles.series(2)[0])
+    #expect(
+      try file.decrypt(object.content(of: 0), permit: file.custodyPermit) == TestFiles.series(2)[0])
   }
 
   @Test func errorsTellAMissingKeyFromAWrongOne() async throws {
@@ -91,7 +113,9 @@ import Testing
       forged[forged.count - 1][position] ^= 0x10
     }
     for bytes in forged {
-      let error = #expect(throws: PipelineError.self) { try file.decrypt(bytes) }
+      let error = #expect(throws: PipelineError.self) {
+        try file.decrypt(bytes, permit: file.custodyPermit)
+      }
       #expect(error?.rpcError.code == .dataLoss)
     }
   }

@@ -19,7 +19,7 @@ import Testing
   {
     let sealed = try await TestObject([kind.bytes], name: "/home/anna/\(kind.name)")
     let file = try sealed.opened()
-    #expect(try file.decrypt(sealed.content(of: 0)) == kind.bytes)
+    #expect(try file.decrypt(sealed.content(of: 0), permit: file.custodyPermit) == kind.bytes)
     #expect(try file.metadata == sealed.view().common)
     #expect(file.metadata.fileName == kind.name)
     #expect(file.metadata.fileBytes == UInt64(kind.bytes.count))

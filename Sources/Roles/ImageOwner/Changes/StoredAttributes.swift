@@ -27,7 +27,7 @@ extension Draft {
     let opened = try view.open(listed)
     let source = MasterReads(leader: owner.master)
       .source(of: opened.id, in: object.id) { [context] in context }
-    let header = try await opened.header(from: source)
+    let header = try await opened.header(permit: opened.custodyPermit, from: source)
     return (try? DicomObject(prefix: header))?.dataSet
   }
 }

@@ -277,7 +277,7 @@ extension ImageOwner {
     }
     let opened = try view.open(file)
     return try await opened.content(
-      sealed: sealed,
+      permit: opened.custodyPermit, sealed: sealed,
       from: MasterReads(leader: master).source(of: opened.id, in: view.id) { .background() },
       wholeFileBytes: limits.wholeFileBytes)
   }

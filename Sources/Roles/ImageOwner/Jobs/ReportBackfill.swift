@@ -58,7 +58,7 @@ private struct StoredReports {
       if labels.contains(where: \.isTextOfFile) { continue }
       let source = reads.source(of: opened.id, in: object.id) { .background() }
       let content = try await opened.content(
-        from: source, wholeFileBytes: owner.limits.wholeFileBytes)
+        permit: opened.custodyPermit, from: source, wholeFileBytes: owner.limits.wholeFileBytes)
       guard let whole = try await text(of: content, isCut: isCut),
         isCut || whole.edition?.replaces != [] || object.record.fileCount > 1
       else { continue }

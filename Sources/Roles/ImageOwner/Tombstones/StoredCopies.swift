@@ -41,7 +41,8 @@ final class StoredCopies {
   func content(of copy: FileCopy) async throws -> PlainFile {
     let (file, source) = try source(of: copy)
     return try await file.content(
-      from: source, wholeFileBytes: draft.owner.limits.wholeFileBytes, trustsOwner: true)
+      permit: file.custodyPermit, from: source, wholeFileBytes: draft.owner.limits.wholeFileBytes,
+      trustsOwner: true)
   }
 
   /// Returns the identity and the attributes of an opened copy. It reads no pixels unless
@@ -50,7 +51,7 @@ final class StoredCopies {
     let (file, source) = try source(of: copy)
     var set: DataSet?
     if !withTrailer, file.metadata.width > 0 {
-      let header = try await file.header(from: source)
+      let header = try await file.header(permit: file.custodyPermit, from: source)
       set = try? DicomObject(prefix: header).dataSet
     }
     // A header that does not reach the pixels may lack attributes.

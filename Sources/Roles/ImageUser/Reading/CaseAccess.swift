@@ -94,16 +94,19 @@ struct CaseAccess: Sendable {
     return snapshot
   }
 
-  /// Asks the gate about an entry of the catalogue.
+  /// Asks the gate about an entry of the catalogue. The permit names no file, so it opens none.
   func decide(_ entry: FileEntry) -> Result<Permit, Gate.Refusal> {
-    decide(entry.metadata, isWithheld: entry.withheld && !(listsHeld && entry.isHeld))
+    decide(entry.metadata, id: nil, isWithheld: entry.withheld && !(listsHeld && entry.isHeld))
   }
 
   /// The view for researchers has asked the gate when it opened the record, and has marked what was
   /// refused as withheld. So only that mark is left to decide about, as long as no pixels are read.
-  private func decide(_ files: FileMetadata?, isWithheld: Bool) -> Result<Permit, Gate.Refusal> {
-    Gate.decide(
-      Gate.Case(files, isWithheld: isWithheld), for: purpose == .research ? .browsing : purpose)
+  private func decide(_ files: FileMetadata?, id: FileID?, isWithheld: Bool) -> Result<
+    Permit, Gate.Refusal
+  > {
+    var known = Gate.Case(files, isWithheld: isWithheld)
+    known.file = id
+    return Gate.decide(known, for: purpose == .research ? .browsing : purpose)
   }
 
   /// Returns the permit for an entry of the catalogue, or nil if the call may not see it.
@@ -132,11 +135,10 @@ struct CaseAccess: Sendable {
     if !isWithheld, purpose != .care {
       isWithheld = await (user.mainIndex ?? user.index).contradictsConsent(of: view)
     }
-    guard purpose == .research, !isWithheld else {
-      return Array(
-        repeating: decide(view.summary.common, isWithheld: isWithheld), count: files.count)
-    }
     let ids = files.map { FileID($0.fileID) }
+    guard purpose == .research, !isWithheld else {
+      return ids.map { decide(view.summary.common, id: $0, isWithheld: isWithheld) }
+    }
     let findings = try await user.findings.findings(in: view, context)
     return ids.map {
       var known = view.gateCase(of: $0, findings)

@@ -108,7 +108,8 @@ struct ObjectReader: Sendable {
     // command line verifies it itself; a browser that saves an export does not, and any reader may
     // get what the cache has.
     let content = try await file.content(
-      sealed: fetched.content, from: source(of: opened), wholeFileBytes: user.limits.wholeFileBytes,
+      permit: opened.permit, sealed: fetched.content, from: source(of: opened),
+      wholeFileBytes: user.limits.wholeFileBytes,
       trustsOwner: !keeps && access.use != .export && view.record.fileDelays.isEmpty)
     switch content {
     case .whole(let bytes):
@@ -131,7 +132,7 @@ struct ObjectReader: Sendable {
     }
     let isLarge = file.isLarge(for: user.limits.wholeFileBytes)
     return try await file.header(
-      from: source(of: opened),
+      permit: opened.permit, from: source(of: opened),
       store: isLarge ? stripes(of: opened, askedAt: access.firstRevision) : nil)
   }
 

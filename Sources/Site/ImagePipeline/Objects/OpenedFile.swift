@@ -5,6 +5,7 @@ import Imaging
 import Messages
 import RPC
 import SiteMessages
+import SiteRules
 
 /// A stored file whose metadata have been decrypted and verified, and whose content can now be
 /// read. ``CaseView/open(_:)`` creates it.
@@ -89,19 +90,37 @@ public final class OpenedFile: Sendable {
       ? LargeFile.memoryBytes : (needsWork ? 3 : 2) * max(contentBytes, Int(metadata.fileBytes))
   }
 
+  /// The permit for those who keep the archive, and give the file to no caller: an owner's jobs,
+  /// checks for damage, and a restore. They must reach withheld files too.
+  package var custodyPermit: Permit {
+    var known = Gate.Case(metadata, isWithheld: false)
+    known.file = id
+    guard case .success(let permit) = Gate.decide(known, for: .care) else {
+      preconditionFailure("the gate has refused the file \(id) for care")
+    }
+    return permit
+  }
+
+  private func require(_ permit: Permit) throws(PipelineError) {
+    guard permit.file == id else { throw .foreignRecord("the permit is not for the file \(id)") }
+  }
+
   /// Decrypts and verifies the file. A file that is too large for memory (``isLarge(for:)``) is not
   /// read yet; the result then reads it from `source` in parts.
   ///
   /// - Parameters:
+  ///   - permit: the gate's permit, which must name this file.
   ///   - sealed: the encrypted content, or nil to read it from `source`.
   ///   - source: a function that reads ranges of the encrypted content.
   ///   - wholeFileBytes: the size up to which a file is read into memory as a whole.
   ///   - trustsOwner: whether it suffices to verify the MAC that the owner's daemon has computed at
   ///     the upload. Verifying the file's SHA-256 takes longer.
-  public func content(
-    sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int,
+  package func content(
+    permit: Permit, sealed: [UInt8]? = nil, from source: @escaping SealedSource,
+    wholeFileBytes: Int,
     trustsOwner: Bool = false
   ) async throws -> PlainFile {
+    try require(permit)
     let stored = try stored(at: sealed.map(Self.source) ?? source)
     guard !isLarge(for: wholeFileBytes) else {
       if needsWork { throw PipelineError.malformedRecord("a file of this size has no remainder") }
@@ -130,8 +149,9 @@ public final class OpenedFile: Sendable {
   /// Decrypts a file's encrypted content, and verifies its SHA-256. Returns the original file at
   /// its own site, and the file as it is stored, usually pseudonymised, at other sites. This takes
   /// time in proportion to the file's size, so do not call it on an event loop.
-  public func decrypt(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {
-    try decrypt(sealed, verifying: .all)
+  package func decrypt(_ sealed: [UInt8], permit: Permit) throws(PipelineError) -> [UInt8] {
+    try require(permit)
+    return try decrypt(sealed, verifying: .all)
   }
 
   /// The check of a decrypted file. `all` also covers its form for other sites.
@@ -170,7 +190,7 @@ public final class OpenedFile: Sendable {
   /// stripe. A file of many gigabytes passes untested. Do not call it on an event loop.
   public func verify(beginning sealed: [UInt8]) throws(PipelineError) {
     if sealed.count == sealedBytes, contentBytes <= 8 << 20 {
-      _ = try decrypt(sealed)
+      _ = try decrypt(sealed, verifying: .all)
       return
     }
     let cipher = cipher
@@ -202,9 +222,12 @@ public final class OpenedFile: Sendable {
   ///
   /// The bytes come from the file's encrypted description if they are there. Otherwise they are
   /// read from `store`, and what is missing there from `source`.
-  public func header(from source: @escaping SealedSource, store: (any StripeStore)? = nil)
+  package func header(
+    permit: Permit, from source: @escaping SealedSource, store: (any StripeStore)? = nil
+  )
     async throws -> [UInt8]
   {
+    try require(permit)
     if description.needsRemainder {
       let remainder = try await remainder(in: stored(at: source, store: store))
       let header = try await compute(sizeBytes: 16 * remainder.count) {
@@ -218,7 +241,7 @@ public final class OpenedFile: Sendable {
       .header(within: Int(description.shared.fileBytes))
   }
 
-  /// Whether ``header(from:store:)`` needs nothing but the file's description.
+  /// Whether ``header(permit:from:store:)`` needs nothing but the file's description.
   public var describesHeader: Bool {
     description.needsRemainder
       ? AttachedRemainder(key: description.remainder) == nil : !storedHeader.isEmpty

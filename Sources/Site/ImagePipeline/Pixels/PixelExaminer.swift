@@ -177,9 +177,9 @@ extension OpenedFile {
   package static let maximumCheckedBytes: UInt64 = 512 << 20
 
   /// Reads the attributes of the file without its pixels. Returns nil if it is no DICOM file.
-  package func attributes(from source: @escaping SealedSource) async throws -> DataSet? {
+  fileprivate func attributes(from source: @escaping SealedSource) async throws -> DataSet? {
     guard metadata.dicom != nil else { return nil }
-    let start = try await header(from: source)
+    let start = try await header(permit: custodyPermit, from: source)
     return try await compute(sizeBytes: 16 * start.count) {
       (try? DicomObject(prefix: start))?.dataSet
     }
