@@ -1,4 +1,4 @@
-"""Fills the arrays that the server plans for the files of a series (docs/reference/pictures.md#the-order-of-slices).
+"""Fills the arrays that the server plans for the files of a series (docs/reference/pictures.md).
 
 The server has all rules of geometry and of scales. This module copies pixels to their places.
 """

@@ -63,8 +63,8 @@ struct CampaignStartCommand: ClusterCommand {
     discussion: """
       The first round begins when all 'participants' of the terms have accepted one another. If \
       the terms name none, it begins with 'sfmedir-learn campaign resume'. The terms cannot change \
-      later. docs/design/federation.md lists their keys. Terms with the key 'head' take one round: \
-      the sites pool what their labels teach the search (docs/design/search.md#learning-from-labels).
+      later. docs/formats/campaign-terms.md lists their keys. Terms with the key 'head' take one \
+      round: the sites pool what their labels teach the search (docs/design/search.md).
 
       EXAMPLE
         sfmedir-learn campaign start cluster/lab/train/terms.json
