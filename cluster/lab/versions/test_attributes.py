@@ -2,7 +2,6 @@
 
 import pytest
 
-import sfmedir
 from cluster.lab.dicom.objects import scan
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import http
