@@ -13,19 +13,25 @@ public final class JobQueue: Sendable {
     /// The highest priority of the job's present work.
     let working: @Sendable () -> JobPriority?
     let start: @Sendable (JobQueue, Workers, @escaping @Sendable () -> Bool) -> Void
+    let pass: @Sendable (JobQueue, Bool) async throws -> (done: Int, failing: Int)
   }
 
   let logger: Logger
+  let requirement: @Sendable () async throws -> Void
   let isOutage: @Sendable (any Error) async -> Bool
   private let members = Locked<[Member]>([])
 
-  /// - Parameter isOutage: sees each error of a job, and returns true if nothing could succeed now,
-  ///   for example because the masters are unreachable. The job then waits, and nothing counts as
-  ///   failing.
+  /// - Parameters:
+  ///   - requirement: runs before each batch and each step of a search. Its error counts as theirs.
+  ///   - isOutage: sees each error of a job, and returns true if nothing could succeed now, for
+  ///     example because the masters are unreachable. The job then waits, and nothing counts as
+  ///     failing.
   public init(
-    logger: Logger, isOutage: @escaping @Sendable (any Error) async -> Bool = { _ in false }
+    logger: Logger, requirement: @escaping @Sendable () async throws -> Void = {},
+    isOutage: @escaping @Sendable (any Error) async -> Bool = { _ in false }
   ) {
     self.logger = logger
+    self.requirement = requirement
     self.isOutage = isOutage
   }
 
@@ -34,7 +40,8 @@ public final class JobQueue: Sendable {
     let member = Member(
       name: job.name, progress: { job.backlog.progress },
       working: { job.backlog.state.withLock { $0.working.max() } },
-      start: { JobSchedule.start(job, in: $0, on: $1, runsJobs: $2) })
+      start: { JobSchedule.start(job, in: $0, on: $1, runsJobs: $2) },
+      pass: { try await $0.pass(job, searching: $1) })
     members.withLock { members in
       precondition(!members.contains { $0.name == job.name }, "two jobs are named \(job.name)")
       members.append(member)
@@ -65,6 +72,7 @@ public final class JobQueue: Sendable {
   public func pass<Item>(_ job: Job<Item>, searching: Bool = true) async throws
     -> (done: Int, failing: Int)
   {
+    try await requirement()
     let runner = JobRunner(job: job, queue: self)
     let before = job.backlog.progress.done
     var batches = job.backlog.state.withLock { state in
@@ -87,6 +95,15 @@ public final class JobQueue: Sendable {
     let progress = job.backlog.progress
     if searching, progress.failing == 0 { try await job.search?.completed?() }
     return (Int(progress.done - before), Int(progress.failing))
+  }
+
+  /// Does the same for the job of this name, which the queue must have.
+  @discardableResult
+  public func pass(_ name: String, searching: Bool = true) async throws -> (done: Int, failing: Int) {
+    guard let member = members.withLock({ $0.first { $0.name == name } }) else {
+      preconditionFailure("the queue has no job \(name)")
+    }
+    return try await member.pass(self, searching)
   }
 
   func hasWork(above priority: JobPriority) -> Bool {

@@ -30,7 +30,10 @@ struct JobRunner<Item: Hashable & Sendable>: Sendable {
     try await working(as: priority ?? job.priority) {
       while let part = parts.popLast() {
         let batch = JobBatch(part, of: backlog)
-        do { try await job.run(batch) } catch {
+        do {
+          try await queue.requirement()
+          try await job.run(batch)
+        } catch {
           let tried = batch.items
           let isOutage = Task.isCancelled ? true : await queue.isOutage(error)
           if isOutage {

@@ -177,6 +177,7 @@ final class JobSchedule<Item: Hashable & Sendable> {
     guard let rules = job.search, let due = nextPage, due <= now else { return }
     var problem = ""
     do {
+      try await runner.queue.requirement()
       try await advance(rules)
       searchFailures = 0
       searchRetry = nil

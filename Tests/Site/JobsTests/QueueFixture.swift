@@ -16,11 +16,14 @@ struct QueueFixture: Sendable {
   let workers: Workers
   let queue: JobQueue
   let runsJobs = Locked(true)
+  let isReady = Locked(true)
   private let record = Locked<[(second: UInt64, items: [Int])]>([])
 
   init() {
     workers = Workers(clock: clock, logger: log.logger)
-    queue = JobQueue(logger: log.logger) { $0 is Outage }
+    queue = JobQueue(
+      logger: log.logger, requirement: { [isReady] in if !isReady.withLock({ $0 }) { throw Outage() } },
+      isOutage: { $0 is Outage })
   }
 
   /// The whole seconds since the start.

@@ -62,6 +62,19 @@ import Testing
     await fixture.workers.stop()
   }
 
+  @Test func nothingRunsWhileTheQueuesRequirementFails() async {
+    fixture.isReady.withLock { $0 = false }
+    let job = job()
+    job.backlog.add([9])
+    fixture.start(job)
+    await fixture.advance { fixture.second > 10 }
+    #expect(fixture.batches.isEmpty && archive.searchCount == 0)
+    #expect(job.backlog.progress == JobStatus(waiting: 1, problem: "Outage()"))
+    fixture.isReady.withLock { $0 = true }
+    await fixture.advance { job.backlog.progress == JobStatus(done: 6) }
+    await fixture.workers.stop()
+  }
+
   @Test func otherDaemonsCanCountTheWork() async {
     fixture.runsJobs.withLock { $0 = false }
     let job = job(.siteCountedByAll)
@@ -143,8 +156,9 @@ import Testing
 
   @Test func aPassTriesEachItemOnce() async throws {
     let job = job(before: { if $0.contains(3) { throw Failure() } })
+    fixture.queue.add(job)
     #expect(try await fixture.queue.pass(job) == (4, 1))
-    #expect(try await fixture.queue.pass(job) == (0, 1))
+    #expect(try await fixture.queue.pass("job") == (0, 1))
     #expect(fixture.log.lines.count == 2)
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import BoundedCache
 import Dicom
 import Messages
 import SiteMessages
@@ -37,39 +38,28 @@ package final class RecentFiles: Sendable {
   private struct Entry {
     let file: File
     var uses: Set<Use>
-    let end: Instant
-  }
-
-  private struct State {
-    var entries: [FileID: Entry] = [:]
-    var memoryBytes = 0
-
-    mutating func remove(_ id: FileID) {
-      memoryBytes -= entries.removeValue(forKey: id)?.file.memoryBytes ?? 0
-    }
   }
 
   /// The time after which a file is dropped that a job has not asked for. Another owner of the site
   /// may have done the work, or another slice was chosen.
   package static let lifetime = Duration.seconds(60)
 
-  private let state = Locked(State())
-  private let maximumBytes: Int
+  private let entries: Locked<BoundedCache<FileID, Entry>>
   private let clock: any Clock
 
   package init(maximumBytes: Int, clock: any Clock = Runtime.clock) {
-    self.maximumBytes = maximumBytes
+    entries = Locked(BoundedCache(capacityBytes: maximumBytes, lifetime: Self.lifetime))
     self.clock = clock
   }
 
-  package var memoryBytes: Int { state.withLock { $0.memoryBytes } }
+  package var memoryBytes: Int { entries.withLock { $0.sizeBytes } }
 
   /// Keeps the files of a stored object for those of `uses` that apply to them. If the memory is
   /// full, the earlier files stay, because the jobs come to them first.
   package func keep(_ files: [PreparedFile], of record: ObjectRecord, for uses: Set<Use>) {
     let numbers = Set(record.pictures.map(\.file))
     let described = Set(record.files.filter { numbers.contains($0.number) }.map(\.fileID))
-    let end = clock.now + Self.lifetime
+    let now = clock.now
     for prepared in files {
       let description = prepared.description
       var uses = uses
@@ -81,35 +71,33 @@ package final class RecentFiles: Sendable {
       let file = File(
         shared: prepared.bytes, remainder: description.needsRemainder ? description.remainder : nil,
         metadata: description.metadata)
-      state.withLock { [uses] state in
-        state.remove(prepared.id)
-        guard state.memoryBytes + file.memoryBytes <= maximumBytes else { return }
-        state.entries[prepared.id] = Entry(file: file, uses: uses, end: end)
-        state.memoryBytes += file.memoryBytes
+      entries.withLock { [uses] entries in
+        entries.remove(prepared.id)
+        guard entries.hasRoom(forBytes: file.memoryBytes) else { return }
+        entries.insert(
+          Entry(file: file, uses: uses), for: prepared.id, sizeBytes: file.memoryBytes, at: now)
       }
     }
   }
 
-  package func contains(_ id: FileID) -> Bool { state.withLock { $0.entries[id] != nil } }
+  package func contains(_ id: FileID) -> Bool { entries.withLock { $0[id] != nil } }
 
   /// Returns a file if it is here, and drops it unless another job still needs it.
   ///
   /// - Parameter use: the job that is done with the file, or nil to leave the file here.
   package func file(_ id: FileID, for use: Use?) -> File? {
-    state.withLock { state in
-      guard let file = state.entries[id]?.file else { return nil }
-      if let use { state.entries[id]?.uses.remove(use) }
-      if state.entries[id]?.uses.isEmpty == true { state.remove(id) }
+    entries.withLock { entries in
+      guard let file = entries[id]?.file else { return nil }
+      if let use { entries.update(id) { $0.uses.remove(use) } }
+      if entries[id]?.uses.isEmpty == true { entries.remove(id) }
       return file
     }
   }
 
   package func removeExpired() {
     let now = clock.now
-    state.withLock { state in
-      for (id, entry) in state.entries where now >= entry.end { state.remove(id) }
-    }
+    entries.withLock { $0.removeExpired(at: now) }
   }
 
-  package func removeAll() { state.withLock { $0 = State() } }
+  package func removeAll() { entries.withLock { $0.removeAll() } }
 }
