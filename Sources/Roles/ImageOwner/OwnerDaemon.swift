@@ -4,6 +4,8 @@ import ImagePipeline
 import Logging
 import Messages
 import Monitoring
+import OwnerCore
+import OwnerTraining
 import PictureReading
 import RPC
 import SitePolicy
@@ -76,9 +78,7 @@ private struct OwnerServices: NodeService {
   }
 
   func purge(through logIndex: UInt64) async throws -> [String] {
-    owner.erasures.signal()
-    owner.recentFiles.removeAll()
-    try await ErasureTraces(owner: owner).remove()
+    try await owner.purge()
     return []
   }
 

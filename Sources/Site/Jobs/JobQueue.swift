@@ -99,7 +99,8 @@ public final class JobQueue: Sendable {
 
   /// Does the same for the job of this name, which the queue must have.
   @discardableResult
-  public func pass(_ name: String, searching: Bool = true) async throws -> (done: Int, failing: Int) {
+  public func pass(_ name: String, searching: Bool = true) async throws -> (done: Int, failing: Int)
+  {
     guard let member = members.withLock({ $0.first { $0.name == name } }) else {
       preconditionFailure("the queue has no job \(name)")
     }

@@ -37,7 +37,7 @@ public struct JobSearch<Item: Hashable & Sendable>: Sendable {
 
 /// A part of what a search finds.
 public struct JobPage<Item: Sendable>: Sendable {
-  let items: [Item]
+  public let items: [Item]
   let next: [UInt8]?
   let remaining: Int
   /// The work that was done while the page was read.

@@ -4,6 +4,7 @@ import DaemonSupport
 import ImageOwner
 import ImageTestSupport
 import Messages
+import OwnerTraining
 import RPC
 import Similarity
 import SiteMessages
@@ -90,7 +91,7 @@ struct SiteOwner {
 
   @Test func theParticipantLearnsOfUploads() async throws {
     let link = try owner.link()
-    #expect(try await !link.ask(about: nil, timeout: .seconds(300)).isUploading)
+    #expect(try await !link.ask(ImageOwnerMethods.checkUploads, Empty(), seconds: 300).isUploading)
     let file = TestImages.png()
     let call = try await owner.client.open(ImageOwnerMethods.store, SiteOwner.options)
     try await call.send(StoreHeader(fileName: "a.png", fileBytes: UInt64(file.count)))

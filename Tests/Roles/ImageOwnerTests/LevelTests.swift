@@ -1,13 +1,14 @@
 import Base
 import ImageTestSupport
 import Messages
+import OwnerTestSupport
 import RPC
 import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing
 
-@testable import ImageOwner
+@testable import OwnerCore
 
 /// Below the level of this version an owner only reads.
 @Suite(.calls, .teardown) struct LevelTests {

@@ -1,10 +1,11 @@
 import Dicom
 import Messages
+import OwnerTestSupport
 import TestScheduling
 import TestSupport
 import Testing
 
-@testable import ImageOwner
+@testable import OwnerCore
 
 /// No correction joins two people who have one birth date and similar names.
 @Suite(.calls, .teardown) struct TwinTests {

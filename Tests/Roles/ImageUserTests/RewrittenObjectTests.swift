@@ -1,13 +1,14 @@
 import Base
+import ImageOwner
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import OwnerCore
 import RPC
 import TestScheduling
 import TestSupport
 import Testing
 
-@testable import ImageOwner
 @testable import ImageUser
 
 @Suite(.calls, .teardown) struct RewrittenObjectTests {
@@ -33,7 +34,7 @@ import Testing
     try #require(before.count == 6)
 
     network.master.sendChanges(inMessagesOf: 1)
-    try await Rewriting(owner: owner).pass()
+    try await owner.jobs.pass("merge")
     #expect(try await view.files(ofSeries: 1).map(\.fileID) == before)
     #expect(try await view.index.objects(ofSeries: 1).count == 1)
     #expect(try await fixture.get(before[3]).file == files[3])

@@ -22,7 +22,8 @@ struct QueueFixture: Sendable {
   init() {
     workers = Workers(clock: clock, logger: log.logger)
     queue = JobQueue(
-      logger: log.logger, requirement: { [isReady] in if !isReady.withLock({ $0 }) { throw Outage() } },
+      logger: log.logger,
+      requirement: { [isReady] in if !isReady.withLock({ $0 }) { throw Outage() } },
       isOutage: { $0 is Outage })
   }
 

@@ -132,12 +132,11 @@ public struct EncoderTable: Sendable {
     }.joined(separator: "; ")
   }
 
-  /// Starts a worker for each inference server, which checks it every 5 seconds, and signals
-  /// `recovered` when it works again.
-  public func watch(on workers: Workers, recovered: Wakeup? = nil) {
+  /// Starts a worker for each inference server, which checks it every 5 seconds.
+  public func watch(on workers: Workers) {
     for (slot, encoder) in all.enumerated() {
       let name = slot == 0 ? "inference server" : "inference server \(slot)"
-      encoder.watch(on: workers, named: name, recovered: recovered)
+      encoder.watch(on: workers, named: name)
     }
   }
 

@@ -66,14 +66,13 @@ public final class PictureEncoder: Sendable {
     }
   }
 
-  /// Starts a worker that checks the inference server every 5 seconds, and signals `recovered` when
-  /// it works again. Does nothing for an encoder without a server.
-  func watch(on workers: Workers, named name: String, recovered: Wakeup?) {
+  /// Starts a worker that checks the inference server every 5 seconds. Does nothing for an encoder
+  /// without a server.
+  func watch(on workers: Workers, named name: String) {
     guard embedded == nil else { return }
     workers.start(Worker(name, every: .seconds(5))) { [self] in
       let hasFailed = problem != nil
       try await verify(seconds: Self.backgroundSeconds, isQuick: !hasFailed)
-      if hasFailed { recovered?.signal() }
       return .idle
     }
   }

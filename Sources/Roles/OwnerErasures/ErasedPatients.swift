@@ -1,0 +1,122 @@
+import Base
+import Dicom
+import ImagePipeline
+import Messages
+import OwnerCore
+import RPC
+import SiteMessages
+import SiteRules
+
+/// Describes the patients of an erasure for its order: their studies, the tokens of their aliases,
+/// and their replaced copies in other patients' studies (docs/design/archive.md, section 7).
+struct ErasedPatients {
+  let draft: Draft
+
+  /// The most replaced files of one patient for which an order is sure to have room.
+  private static let namedFiles = 8000
+
+  /// Returns a description of each patient among the ids who has a study, or of whom only replaced
+  /// copies are left.
+  ///
+  /// - Parameter target: what the ids were resolved from.
+  func describe(_ ids: [[UInt8]], of target: SubjectTarget? = nil) async throws -> [ErasedPatient] {
+    let patients = ids.filter { Subject($0)?.level == .patient }
+    try await draft.load(patients, .objects)
+    var described: [ErasedPatient] = []
+    for id in patients {
+      let objects = draft.found.objects(named: id).filter { $0.lineage.patient.bytes == id }
+      let register = PatientRegister(draft)
+      let aliases =
+        try objects.isEmpty
+        ? aliases(ofForgotten: id, target)
+        : register[objects[0].lineage.patient]?.confirmed
+          ?? register.statements(in: objects).map(\.alias)
+      guard !objects.isEmpty || !aliases.isEmpty else { continue }
+      var patient = ErasedPatient(
+        patientID: id, studyIDs: Set(objects.map(\.lineage.study)).sorted().map(\.bytes),
+        tokens: Array(Set(aliases.flatMap(draft.naming.erasedTokens(of:)))))
+      try await addRemovedFiles(of: formerObjects(of: id, named: aliases), to: &patient)
+      described.append(patient)
+    }
+    return described
+  }
+
+  /// Returns the aliases in the replaced copies of a patient whose rows have expired. A data set or
+  /// a hold keeps such copies for longer than the history by which masters would find them.
+  private func aliases(ofForgotten id: [UInt8], _ target: SubjectTarget?) throws -> [PatientAlias] {
+    guard case .patient(let typed) = target?.name, let patient = PatientID(id),
+      PatientRegister(draft)[patient] == nil
+    else { return [] }
+    var aliases: [PatientAlias] = []
+    for object in draft.found.objects(named: try draft.naming.consentToken(typed: typed).bytes)
+    where draft.naming.patientID(object.common.patient, in: object.lineage.study) == patient {
+      let alias = PatientAlias(id: object.common.patient.id, of: object.common.dicom)
+      if !aliases.contains(alias) { aliases.append(alias) }
+    }
+    return aliases
+  }
+
+  /// Names the files themselves, because a restore can make them visible, and a rewrite gives their
+  /// object another id. Only if they are too many does an object stand for all its files.
+  private func addRemovedFiles(of objects: [FoundObject], to patient: inout ErasedPatient)
+    async throws
+  {
+    try await draft.load(objects.map(\.id.bytes), .everything)
+    for object in objects.sorted(by: { $0.id < $1.id }) {
+      let all = draft.found.files(of: object)
+      let removed = all.filter { !draft.isVisible($0) }.map(\.file.fileID)
+      if removed.count == all.count, patient.formerFiles.count + all.count > Self.namedFiles {
+        patient.formerObjects.append(object.id.bytes)
+      } else {
+        patient.formerFiles += removed
+      }
+    }
+  }
+
+  /// Returns the objects that name the patient, in studies that corrected files have given to
+  /// somebody else. A study that staff have split off or moved has no such files.
+  private func formerObjects(of patient: [UInt8], named aliases: [PatientAlias]) async throws
+    -> [FoundObject]
+  {
+    func names(_ object: FoundObject, issuer: String = "") -> Bool {
+      let stated = PatientAlias(
+        id: object.common.patient.id, issuer: issuer, of: object.common.dicom)
+      return aliases.contains { PatientMatch.fits($0, stated) }
+    }
+    let tokens = Set(aliases.map { draft.naming.tokens(of: $0).id }).subtracting([[]])
+    try await draft.load(tokens, .objects)
+    let others = tokens.flatMap(draft.found.objects(named:)).filter {
+      $0.lineage.patient.bytes != patient && !$0.common.patient.id.isEmpty
+    }
+    var former: [FoundObject] = []
+    for objects in Dictionary(grouping: others, by: \.lineage.study).values {
+      let corrections = objects.filter { !names($0) }.map(\.record.storedAtMilliseconds)
+      guard let correctedAt = corrections.max() else { continue }
+      let replaced = objects.filter {
+        names($0) && $0.record.storedAtMilliseconds <= correctedAt
+          && !draft[$0.row].facts.removed.isEmpty
+      }
+      guard let first = replaced.first else { continue }
+      if names(first, issuer: (try? await issuer(in: first)) ?? "") { former += replaced }
+    }
+    return former
+  }
+
+  private func issuer(in object: FoundObject) async throws -> String {
+    try await draft.attributes(in: object)?.string(.issuer) ?? ""
+  }
+}
+
+extension ErasedPatients {
+  /// Answers `FindErasureSubjects`.
+  func subjects(of target: SubjectTarget) async throws -> ErasureSubjects {
+    if draft.context.caller?.roles.contains(.uploader) == false {
+      // An officer must not learn the ids that belong to a name.
+      guard case .id(let id) = target.name, target == SubjectTarget(name: .id(id)),
+        Subject(id) != nil
+      else { throw RPCError(.permissionDenied, "this needs the role uploader") }
+    }
+    let ids = try await TargetResolver(draft).erasedIDs(of: target)
+    return ErasureSubjects(subjectIDs: ids, erasedPatients: try await describe(ids, of: target))
+  }
+}

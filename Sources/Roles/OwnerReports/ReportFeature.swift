@@ -1,0 +1,35 @@
+import Jobs
+import OwnerCore
+import RPC
+import SiteMessages
+
+/// Sets labels and reports, and keeps the reports that arrive before their studies.
+package struct ReportFeature: OwnerFeature {
+  private let owner: Owner
+
+  package init(_ owner: Owner) { self.owner = owner }
+
+  package var commitRules: [any CommitRule] { [WaitingReportRule()] }
+
+  package func register(on router: inout Router) {
+    router.unary(ImageOwnerMethods.setLabels, admittedBy: owner) {
+      try await LabelCall.answer($0, isPreview: false, at: owner, $1)
+    }
+    router.unary(ImageOwnerMethods.previewLabels, admittedBy: owner) {
+      try await LabelCall.answer($0, isPreview: true, at: owner, $1)
+    }
+    router.unary(ImageOwnerMethods.readReport) {
+      ReportText(text: try await owner.text(ofReport: $0, $1))
+    }
+    router.unary(ImageOwnerMethods.listWaitingReports, admittedBy: owner) {
+      try await WaitingReports(owner: owner).list(after: $0.after, $1)
+    }
+  }
+
+  package func addJobs(to queue: JobQueue) {
+    queue.add(WaitingReports(owner: owner).job())
+    queue.add(Backfill.reports.job(at: owner))
+  }
+
+  package func purge() async throws { try await WaitingReports(owner: owner).settleAll() }
+}

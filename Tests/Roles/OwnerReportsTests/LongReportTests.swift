@@ -1,0 +1,107 @@
+import Base
+import Cases
+import ImageTestSupport
+import Messages
+import OwnerTestSupport
+import RPC
+import SiteMessages
+import SiteRules
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import ImagePipeline
+@testable import OwnerCore
+
+@Suite(.calls, .teardown) struct LongReportTests {
+  private let fixture: OwnerFixture
+  private let text = String(repeating: "Läsion. ", count: 58_000) + "Pneumothorax."
+
+  init() throws { fixture = try OwnerFixture() }
+
+  private func reports(of file: [UInt8]) async throws -> [String] {
+    var files = try await fixture.listed(.id(file))
+    try await files.completeReports {
+      try await fixture.ask(ImageOwnerMethods.readReport, $0).text
+    }
+    return files[0].metadata?.labels.values(of: Label.report) ?? []
+  }
+
+  @Test func aLongReportIsKeptWholeOutsideOfTheRecordsAndCanBeUndone() async throws {
+    let stored = try await fixture.store(slice())
+    let label = Label(key: Label.report, value: text)
+    let change = LabelChange(target: .init(name: .id(stored.studyID)), labels: [label])
+    for isChanged in [true, false] {
+      let reply = try await fixture.ask(ImageOwnerMethods.setLabels, .init(changes: [change]))
+      #expect(reply.hasChanged == isChanged)
+    }
+    #expect(try await reports(of: stored.fileID) == [text])
+    #expect(try await fixture.view(stored.fileID).record.encodedByteCount < 16 << 10)
+    let replaced = try await fixture.label(.id(stored.studyID), ["report": "Normal."])
+    #expect(try await reports(of: stored.fileID) == ["Normal."])
+    try await fixture.undo(replaced.command)
+    #expect(try await reports(of: stored.fileID) == [text])
+  }
+
+  @Test func anUploadKeepsALongReportAndALongLabel() async throws {
+    let document = try await fixture.store(report(text))
+    let picture = try await fixture.store(
+      TestImages.png(), labels: [Label(key: Label.report, value: "A" + text)])
+    #expect(try await reports(of: document.fileID) == [text])
+    #expect(try await reports(of: picture.fileID) == ["A" + text])
+  }
+
+  @Test func aLabelAboveTheLimitIsRefusedButAFileIsStoredAndCountsAsCut() async throws {
+    let long = text + String(repeating: " More.", count: 1000)
+    let stored = try await fixture.store(slice())
+    let refusal = await refusalOf { try await fixture.label(.id(stored.studyID), ["report": long]) }
+    #expect(refusal?.message.contains("524288") == true)
+    let document = try await fixture.store(report(long))
+    #expect(try await fixture.fetch(document.fileID).file == report(long).file())
+    let kept = try #require(await reports(of: document.fileID).first)
+    #expect(kept.hasPrefix(text) && kept.hasSuffix(Label.reportHeadMark))
+  }
+
+  @Test func theJobCompletesATextThatFormatOneHasCut() async throws {
+    let cut = text.shortened(toBytes: 4000) + Label.reportHeadMark
+    let document = try await fixture.storeInFormatOne(report(text).file()) { file in
+      var edition = ReportEdition(id: "1.2.3.90", status: .ofFile)
+      edition.isPartial = true
+      file.description.identity?.metadata?.labels = [
+        Label(key: Label.report, value: cut, edition: edition)
+      ]
+    }
+    #expect(try await reports(of: document.fileID) == [cut])
+    try await fixture.pass("reports")
+    #expect(try await reports(of: document.fileID) == [text])
+  }
+
+  @Test func theJobMarksNoPatientAfterItsFirstCompletePass() async throws {
+    try await fixture.pass("reports")
+    try await fixture.store(slice())
+    try await fixture.store(TestImages.png())
+    try await fixture.pass("reports")
+    #expect(try await rows(of: ReportsExamined.rowType) == 1)
+  }
+
+  @Test func anErasureTakesTheRowsOfAReportUnlessAnotherPatientHasItsText() async throws {
+    let document = try await fixture.store(report(text))
+    let parts = try await rows(of: ReportPart.rowType)
+    let labels = [Label(key: Label.report, value: text)]
+    let picture = try await fixture.store(TestImages.png(), labels: labels)
+    try await fixture.label(.id(document.studyID), ["report": "A" + text])
+    try await fixture.label(.id(document.studyID), ["report": "Normal."])
+    #expect(try await rows(of: ReportPart.rowType) == 2 * parts && parts > 1)
+    try await fixture.network.erase([document.patientID])
+    #expect(try await rows(of: ReportPart.rowType) == parts)
+    #expect(try await reports(of: picture.fileID) == [text])
+    try await fixture.network.erase([picture.patientID])
+    #expect(try await fixture.store(report(text)).dropped != "")
+    #expect(try await rows(of: ReportPart.rowType) == 0)
+  }
+
+  private func rows(of type: RowType) async throws -> Int {
+    let request = ReadRowsRequest(selection: .type(type.number))
+    return try await fixture.owner.rows.read(request, .background()).rows.count
+  }
+}
