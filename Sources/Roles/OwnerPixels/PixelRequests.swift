@@ -30,7 +30,10 @@ extension PixelChecker {
     try await whole.load(series.map(\.bytes), .everything)
     let checked = series.filter { needsCheck($0, in: whole) }
     try await whole.loadPixelChecks(of: checked)
-    return backlog.request(checked.filter { !uncheckedFiles(of: $0, in: whole).isEmpty })
+    let open = checked.filter { !uncheckedFiles(of: $0, in: whole).isEmpty }
+    // The job waits for the upgrade, and the caller must not wait with it.
+    if !open.isEmpty { try await owner.rows.requireLevel(context) }
+    return backlog.request(open)
   }
 
   /// Waits for the checks of requested series, as long as the request allows.

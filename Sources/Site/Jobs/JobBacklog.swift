@@ -12,6 +12,8 @@ public final class JobBacklog<Item: Hashable & Sendable>: Sendable {
     var wantsSearch = false
     /// Whether an item was dropped for lack of room since the last search began.
     var hasOverflowed = false
+    /// Whether an item has used up its attempts since then, so that the next search is needed.
+    var hasGivenUp = false
     /// The items that the search has announced besides its last page.
     var remaining = 0
     var done: UInt64 = 0

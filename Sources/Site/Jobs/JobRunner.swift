@@ -85,6 +85,7 @@ struct JobRunner<Item: Hashable & Sendable>: Sendable {
         let hasRoom = failures > 1 || state.items.failing < backlog.capacity
         guard hasRoom, failures < job.retries.attempts else {
           state.hasOverflowed = state.hasOverflowed || !hasRoom
+          state.hasGivenUp = true
           state.items.succeed(item)
           continue
         }

@@ -207,6 +207,7 @@ final class JobSchedule<Item: Hashable & Sendable> {
         searches = 0
         searchedVersion = nil
       }
+      if backlog.state.withLock({ exchange(&$0.hasGivenUp, with: false) }) { searchedVersion = nil }
       let version = try await rules.version?()
       if let version, version == searchedVersion { return pause(rules) }
       searchedVersion = nil

@@ -95,6 +95,18 @@ import Testing
     await fixture.workers.stop()
   }
 
+  @Test func aDroppedItemIsFoundAgainAlthoughTheVersionStays() async {
+    let search = JobSearch(scope: .daemon, pauses: .every(.hours(1)), version: { [1] }, page: { _ in JobPage([7]) })
+    fixture.start(
+      Job("job", retries: JobRetries(attempts: 1), search: search) { batch in
+        fixture.note(batch.items)
+        if fixture.batches.count == 1 { throw Failure() }
+      })
+    await fixture.advance { fixture.second > 36_000 }
+    #expect(fixture.batches == [[7], [7]])
+    await fixture.workers.stop()
+  }
+
   @Test func aSearchIsCompletedOnlyIfNoItemFails() async {
     let isBroken = Locked(true)
     let isCompleted = Locked(false)

@@ -12,7 +12,7 @@ package struct Backfill: Sendable {
   private let mark: [UInt8]
   /// For a job that only data of format 1 need: the row that says that all subjects are done. New
   /// subjects then get no mark.
-  package var end: PlainRow?
+  private let end: PlainRow?
   private let prepare: (@Sendable ([Subject], Owner) async throws -> Void)?
   private let fill: @Sendable (Subject, Draft) async throws -> Void
 
