@@ -81,7 +81,7 @@ public final class ImageUser: Sendable {
   private let status: NodeStatus
   let listing: FileListing
   let centralFiles = CentralFiles()
-  let findings: FindingsSource
+  let findings: PixelCheckSource
 
   /// Creates the main view of a user's daemon.
   ///
@@ -138,7 +138,7 @@ public final class ImageUser: Sendable {
     damage = DamageAlarm(audit: audit)
     opener = ObjectOpener(site: identity.site, keys: keys, master: master, damage: damage)
     let rows = SiteRows(site: identity.site, keys: keys, master: master)
-    findings = FindingsSource(site: identity.site, keys: keys, master: master)
+    findings = PixelCheckSource(site: identity.site, keys: keys, master: master)
     let listRows = ValueRows(kind: .list, rows: rows, damage: damage, logger: logger)
     let settingRows = ValueRows(kind: .setting, rows: rows, damage: damage, logger: logger)
     valueRows = [listRows, settingRows]

@@ -11,14 +11,14 @@ extension Draft {
   /// shares what has passed, and withdraws what has not. It reads no pixels.
   ///
   /// - Parameter change: adds new checks first.
-  func settle(_ series: SeriesID, _ change: ((inout SeriesFindings) -> Void)? = nil) async throws {
+  func settle(_ series: SeriesID, _ change: ((inout CheckedPixels) -> Void)? = nil) async throws {
     try await load([series.bytes], .everything)
     try await loadPixelChecks(of: [series])
     try await settle(loaded: series, change)
   }
 
   /// Does the same for a series whose files and checks are loaded.
-  func settle(loaded series: SeriesID, _ change: ((inout SeriesFindings) -> Void)? = nil)
+  func settle(loaded series: SeriesID, _ change: ((inout CheckedPixels) -> Void)? = nil)
     async throws
   {
     try await updatePixelChecks(of: series, change)
@@ -26,14 +26,14 @@ extension Draft {
   }
 
   /// Writes the checks of a loaded series anew, with the decisions and rules that apply now.
-  func updatePixelChecks(of series: SeriesID, _ change: ((inout SeriesFindings) -> Void)? = nil)
+  func updatePixelChecks(of series: SeriesID, _ change: ((inout CheckedPixels) -> Void)? = nil)
     async throws
   {
     let objects = found.objects(of: .series(series))
     guard !objects.isEmpty else { return }
     var present = pixelChecks(of: series)
     if let change {
-      var changed = present ?? SeriesFindings()
+      var changed = present ?? CheckedPixels()
       change(&changed)
       present = changed
     }
@@ -71,7 +71,7 @@ extension Draft {
   /// Keeps restored files from leaving before the gate has decided about them.
   func holdRestoredFiles() {
     for row in changes where row.name.kind == .object && restoresFiles(of: row.name) {
-      guard let object = found.object(of: row.name), object.view?.needsFindings != false else {
+      guard let object = found.object(of: row.name), object.view?.needsPixelChecks != false else {
         continue
       }
       outdateCheck(of: object.lineage.series)
@@ -80,7 +80,7 @@ extension Draft {
   }
 
   /// Adds what readers need to know without the checks of single files.
-  private func summarised(_ checks: SeriesFindings, of series: SeriesID) -> SeriesFindings {
+  private func summarised(_ checks: CheckedPixels, of series: SeriesID) -> CheckedPixels {
     var result = checks
     let collection = self[.series(series)].facts.collection
     let leaving = found.objects(of: .series(series)).filter { $0.common.staysAtSite.isEmpty }
@@ -102,7 +102,7 @@ extension Draft {
     return result
   }
 
-  private func write(_ checks: SeriesFindings, of series: SeriesID, device: [UInt8])
+  private func write(_ checks: CheckedPixels, of series: SeriesID, device: [UInt8])
     async throws
   {
     let (check, pages) = checks.rows
@@ -116,11 +116,11 @@ extension Draft {
     if visible.contains(where: { $0?.isNoticed == true }) { tokens.append(SeriesCheck.noticed) }
     let former = before(.check(series)).value(SeriesCheck.self)?.pageNames(of: series) ?? []
     // A page that was deleted earlier still has a version.
-    let names = pages.indices.map { RowName.findings(series, page: $0).id }
+    let names = pages.indices.map { RowName.checkPage(series, page: $0).id }
     try await load([], .samples, typed: names.filter { !typedNames.contains($0) })
     for name in former.dropFirst(pages.count) { self[name].delete() }
     for (index, page) in pages.enumerated() {
-      self[.findings(series, page: index)].set(page, parent: .series(series))
+      self[.checkPage(series, page: index)].set(page, parent: .series(series))
     }
     self[.check(series)].set(check, parent: .series(series), tokens: tokens)
     depend(on: .check(series))

@@ -7,7 +7,7 @@ import SiteRules
 extension Draft {
   /// Repeats the decisions of people in the checks of a loaded series, so that readers need no
   /// other rows. Returns the id of the series' device.
-  func fold(_ checks: inout SeriesFindings, of series: SeriesID) async throws -> [UInt8] {
+  func fold(_ checks: inout CheckedPixels, of series: SeriesID) async throws -> [UInt8] {
     let device = checks.check.device.map(naming.deviceID) ?? []
     try await loadDecisions(of: [series], devices: [device])
     var files = checks.files

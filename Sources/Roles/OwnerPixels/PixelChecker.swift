@@ -124,7 +124,7 @@ struct PixelChecker: Sendable {
   }
 }
 
-extension SeriesFindings {
+extension CheckedPixels {
   /// Whether an owner with this detector keeps the checks. One without a detector keeps all.
   fileprivate func isCurrent(for detector: String) -> Bool {
     check.method == PixelCheck.method && (detector.isEmpty || check.detector == detector)
@@ -132,7 +132,7 @@ extension SeriesFindings {
 
   fileprivate mutating func add(_ result: PixelExaminer.Result, by detector: String) {
     if !isCurrent(for: detector) {
-      self = SeriesFindings(
+      self = CheckedPixels(
         SeriesCheck(detector: detector, method: PixelCheck.method, device: check.device))
     }
     var all = files

@@ -15,7 +15,7 @@ import Words
 /// each patient with a report (docs/design/federation.md#8-heads).
 struct FindingExamples: HeadContribution {
   private let question: HeadQuestion
-  private let pixelChecks: FindingsSource
+  private let pixelChecks: PixelCheckSource
   /// The pictures in the sums.
   private var learned: [FindingExample] = []
   /// The pictures of the patients from whom no pooled head learns.
@@ -28,7 +28,7 @@ struct FindingExamples: HeadContribution {
   var moments: [Float] { sums?.moments ?? [] }
 
   /// Collects the pictures from the owner's records, as far as the gate admits them.
-  init(for question: HeadQuestion, at owner: Owner, _ pixelChecks: FindingsSource) async throws {
+  init(for question: HeadQuestion, at owner: Owner, _ pixelChecks: PixelCheckSource) async throws {
     self.pixelChecks = pixelChecks
     self.question = question
     let encoders = owner.models.encoders.all

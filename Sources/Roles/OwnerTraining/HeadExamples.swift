@@ -38,7 +38,7 @@ struct HeadExamples: HeadContribution {
   var sources: [[UInt8]] { Set(pictures.map(\.patient)).flatMap { names[$0] ?? [] } }
 
   /// Collects the labelled pictures from the owner's records, as far as the gate admits them.
-  init(for head: HeadQuestion, at owner: Owner, _ pixelChecks: FindingsSource) async throws {
+  init(for head: HeadQuestion, at owner: Owner, _ pixelChecks: PixelCheckSource) async throws {
     classes = head.classes.count
     let encoders = owner.models.encoders.all
     guard let encoder = encoders.first(where: { $0.version.hasPrefix(head.encoder) }) else {

@@ -13,7 +13,7 @@ package struct TrainingFeature: OwnerFeature {
 
   private let owner: Owner
   private let headApproval: HeadApproval?
-  private let pixelChecks: FindingsSource
+  private let pixelChecks: PixelCheckSource
   /// Lets one question about a pooled head run at a time, because each holds thousands of
   /// embeddings.
   private let headQuestions = AdmissionGate(
@@ -24,7 +24,8 @@ package struct TrainingFeature: OwnerFeature {
   package init(_ owner: Owner, approval: HeadApproval?) {
     self.owner = owner
     headApproval = approval
-    pixelChecks = FindingsSource(site: owner.identity.site, keys: owner.keys, master: owner.master)
+    pixelChecks = PixelCheckSource(
+      site: owner.identity.site, keys: owner.keys, master: owner.master)
     owner.commits.observe { [gateChanges] commit in
       let matters = commit.rows.contains {
         [.series, .object].contains($0.name.kind) || $0.facts.type == SeriesCheck.rowType.number

@@ -57,9 +57,9 @@ import Testing
       return file
     }
     let series = object.lineage.series
-    let (check, pages) = SeriesFindings(SeriesCheck(isOpen: isOpen), files: files).rows
+    let (check, pages) = CheckedPixels(SeriesCheck(isOpen: isOpen), files: files).rows
     for (index, page) in pages.enumerated() {
-      try await fixture.site.change(.findings(series, page: index), .derive) {
+      try await fixture.site.change(.checkPage(series, page: index), .derive) {
         $0.set(page, parent: .series(series))
       }
     }

@@ -89,13 +89,13 @@ import Testing
     let files = (0..<6000).map { number in
       FileFinding(fileID: FileID(marking: Array(sha256(Array("\(number)".utf8)).prefix(16))).bytes)
     }
-    let (check, pages) = SeriesFindings(files: files).rows
+    let (check, pages) = CheckedPixels(files: files).rows
     #expect(check.files.isEmpty && pages.count == 3)
     var values = pages.map { $0.encoded() }
-    #expect(SeriesFindings(check, pages: values)?.files.count == 6000)
+    #expect(CheckedPixels(check, pages: values)?.files.count == 6000)
     values.swapAt(0, 1)
-    #expect(SeriesFindings(check, pages: values) == nil)
-    #expect(SeriesFindings(files: [files[0]]).rows.check.files == [files[0]])
+    #expect(CheckedPixels(check, pages: values) == nil)
+    #expect(CheckedPixels(files: [files[0]]).rows.check.files == [files[0]])
   }
 
   @Test func aCallGetsTheStricterOfItsPurposeAndItsCallersLimit() {

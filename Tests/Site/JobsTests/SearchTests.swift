@@ -96,7 +96,8 @@ import Testing
   }
 
   @Test func aDroppedItemIsFoundAgainAlthoughTheVersionStays() async {
-    let search = JobSearch(scope: .daemon, pauses: .every(.hours(1)), version: { [1] }, page: { _ in JobPage([7]) })
+    let search = JobSearch(
+      scope: .daemon, pauses: .every(.hours(1)), version: { [1] }, page: { _ in JobPage([7]) })
     fixture.start(
       Job("job", retries: JobRetries(attempts: 1), search: search) { batch in
         fixture.note(batch.items)

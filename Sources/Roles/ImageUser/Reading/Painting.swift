@@ -52,8 +52,8 @@ extension ImageUser {
   func boxesForSummary(of file: CaseFile, _ access: CaseAccess) async throws -> [ReviewBox]? {
     let view = file.view
     let id = file.description.id
-    var known: SeriesFindings?
-    if !view.needsFindings {
+    var known: CheckedPixels?
+    if !view.needsPixelChecks {
       // Other sites share pictures with text if a rule of theirs allows it.
       let isClean = view.check.map { !$0.hasText } ?? (file.metadata.dicom != nil)
       guard isClean, view.check != nil || !file.metadata.burntInText else { return nil }

@@ -20,14 +20,14 @@ extension Draft {
 
   /// Whether the gate needs checks for a loaded series, as it does unless it is synthetic.
   package func needsPixelChecks(_ series: SeriesID) -> Bool {
-    found.objects(of: .series(series)).contains { $0.view?.needsFindings != false }
+    found.objects(of: .series(series)).contains { $0.view?.needsPixelChecks != false }
   }
 
   /// Returns the checks of a series as they will be after the commit. Returns nil if it has none,
   /// or if they are not loaded.
-  package func pixelChecks(of series: SeriesID) -> SeriesFindings? {
+  package func pixelChecks(of series: SeriesID) -> CheckedPixels? {
     guard let check: SeriesCheck = self[.check(series)].value() else { return nil }
-    return SeriesFindings(
+    return CheckedPixels(
       check, pages: check.pageNames(of: series).map { self[$0].typedValue ?? [] })
   }
 

@@ -175,7 +175,7 @@ package struct Sharing {
   }
 
   /// Asks the gate about each file of an object. A grant is a key for all of them.
-  private func decide(_ object: FoundObject, _ checks: SeriesFindings?, in collection: String)
+  private func decide(_ object: FoundObject, _ checks: CheckedPixels?, in collection: String)
     -> Result<Permit, Gate.Refusal>
   {
     guard let view = object.view, view.flaw == nil else {

@@ -10,7 +10,7 @@ extension CaseView {
 
   /// Whether the gate needs findings for the files. It needs none for another site's files, and
   /// for synthetic ones that nobody has checked.
-  package var needsFindings: Bool { joined.needsFindings(for: summary.common) }
+  package var needsPixelChecks: Bool { joined.needsPixelChecks(for: summary.common) }
 
   /// The ids of the visible files that have pictures for searches.
   package var picturedFiles: [FileID] {
@@ -21,10 +21,10 @@ extension CaseView {
   /// Returns what the gate needs to decide whether one file may leave without names.
   ///
   /// - Parameters:
-  ///   - findings: those of the series, from ``FindingsSource``.
+  ///   - findings: those of the series, from ``PixelCheckSource``.
   ///   - accepted: the risks that are accepted, in place of those that the site's rules accept.
   package func gateCase(
-    of file: FileID?, _ findings: SeriesFindings?, accepting accepted: Set<Gate.PixelRisk>? = nil
+    of file: FileID?, _ findings: CheckedPixels?, accepting accepted: Set<Gate.PixelRisk>? = nil
   ) -> Gate.Case {
     var known = Gate.Case(
       summary.common, isWithheld: joined.isWithheld, hasSharedForm: !isLeftOut,
@@ -38,7 +38,7 @@ extension CaseView {
 }
 
 extension JoinedRows {
-  fileprivate func needsFindings(for files: FileMetadata?) -> Bool {
+  fileprivate func needsPixelChecks(for files: FileMetadata?) -> Bool {
     isOwn && (check != nil || files?.isSynthetic != true)
   }
 
@@ -54,7 +54,7 @@ extension JoinedRows {
   func admitsMetadata(of files: FileMetadata?) -> Bool {
     let known = Gate.Case(
       files, isWithheld: isWithheld, hasSharedForm: files?.pseudonymised == true,
-      pixels: isOwn && !needsFindings(for: files) ? .unchecked : .admitted,
+      pixels: isOwn && !needsPixelChecks(for: files) ? .unchecked : .admitted,
       accepted: accepted(for: files, nil))
     return (try? Gate.decide(known, for: .research).get()) != nil
   }
@@ -62,6 +62,6 @@ extension JoinedRows {
   /// Whether lists for researchers omit the files, because no pixels of their series can leave. The
   /// gate decides about each file again when it is read.
   func holdsPixels(of files: FileMetadata?) -> Bool {
-    needsFindings(for: files) && check?.isOpen != true
+    needsPixelChecks(for: files) && check?.isOpen != true
   }
 }

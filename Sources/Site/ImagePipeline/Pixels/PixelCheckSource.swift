@@ -7,9 +7,9 @@ import SiteMessages
 import SiteRules
 
 /// Gets the findings of a series for a daemon that has one of its records.
-package final class FindingsSource: Sendable {
+package final class PixelCheckSource: Sendable {
   private let rows: SiteRows
-  private let known = Locked(BoundedCache<SeriesID, SeriesFindings>(capacityBytes: 16 << 20))
+  private let known = Locked(BoundedCache<SeriesID, CheckedPixels>(capacityBytes: 16 << 20))
 
   /// - Parameter keys: keys that open the site's originals.
   package init(site: String, keys: KeySource, master: ServiceClient) {
@@ -17,8 +17,8 @@ package final class FindingsSource: Sendable {
   }
 
   /// Returns the findings of the object's series, or nil if it has none.
-  package func findings(in view: CaseView, _ context: CallContext) async throws -> SeriesFindings? {
-    guard view.needsFindings, let check = view.check else { return nil }
+  package func findings(in view: CaseView, _ context: CallContext) async throws -> CheckedPixels? {
+    guard view.needsPixelChecks, let check = view.check else { return nil }
     return try await stored(check, of: view.lineage.series, context)
   }
 
@@ -35,9 +35,9 @@ package final class FindingsSource: Sendable {
   }
 
   private func stored(_ first: SeriesCheck, of series: SeriesID, _ context: CallContext)
-    async throws -> SeriesFindings?
+    async throws -> CheckedPixels?
   {
-    if first.pages == 0 { return SeriesFindings(first) }
+    if first.pages == 0 { return CheckedPixels(first) }
     if var kept = known.withLock({ $0.use(series) }), kept.check.pagesDigest == first.pagesDigest {
       kept.check = first
       return kept
@@ -48,7 +48,7 @@ package final class FindingsSource: Sendable {
       for name in check.pageNames(of: series) {
         pages.append(try await read(name, context)?.typedValue ?? [])
       }
-      if let findings = SeriesFindings(check, pages: pages) {
+      if let findings = CheckedPixels(check, pages: pages) {
         keep(findings, of: series)
         return findings
       }
@@ -65,7 +65,7 @@ package final class FindingsSource: Sendable {
     return answer.rows.first { $0.name == name }.flatMap { try? answer.cipher.open($0) }
   }
 
-  private func keep(_ findings: SeriesFindings, of series: SeriesID) {
+  private func keep(_ findings: CheckedPixels, of series: SeriesID) {
     let bytes = findings.files.values.reduce(0) { $0 + 160 + 80 * $1.found.count }
     known.withLock { _ = $0.insert(findings, for: series, sizeBytes: bytes) }
   }

@@ -28,7 +28,7 @@ extension SeriesCheck: TypedValue {
   }
 
   package func pageNames(of series: SeriesID) -> [RowName] {
-    (0..<min(pages, SeriesFindings.maximumPages)).map { .findings(series, page: Int($0)) }
+    (0..<min(pages, CheckedPixels.maximumPages)).map { .checkPage(series, page: Int($0)) }
   }
 }
 
@@ -41,13 +41,13 @@ extension RowName {
     SeriesCheck.rowType.name(for: series.bytes)
   }
 
-  package static func findings(_ series: SeriesID, page: Int) -> RowName {
+  package static func checkPage(_ series: SeriesID, page: Int) -> RowName {
     FindingsPage.rowType.name(for: series.bytes + Array("\(page)".utf8))
   }
 }
 
 /// What the check has found in the files of one series.
-package struct SeriesFindings: Sendable {
+package struct CheckedPixels: Sendable {
   /// The attached row. Its own `files` are empty here.
   package var check: SeriesCheck
   /// The findings, also those of removed files. A file without one is unchecked.
