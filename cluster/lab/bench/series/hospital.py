@@ -84,7 +84,8 @@ def hospital(run):
         picture = slices.write(paths, run.scratch / "query", 1)[0].read_bytes()
         kinds = {
             "by_code": {"by_code": True}, "all": {"any_kind": True}, "own_kind": {},
-            "filtered": {"filter": {"body_parts": ["BRAIN"], "sexes": ["F"], "text": "lesion"}},
+            "filtered": {"filter": {"text": "lesion", "attributes": [
+                {"name": "body_part", "values": ["BRAIN"]}, {"name": "sex", "values": ["F"]}]}},
         }
         with connect(cluster) as connection:
             for key, options in kinds.items():
