@@ -9,6 +9,7 @@ import PictureReading
 import RPC
 import SentenceModel
 import SitePolicy
+import UserCore
 import Words
 
 extension NodeDaemon {
@@ -63,61 +64,45 @@ extension NodeDaemon {
       try await models.checkCodeSpace(with: keys)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
       await readers.prepare(1, with: models.model, encoder: models.encoder?.embedded)
-      let queries = try await blocking {
-        try KeptQueries(stateDirectory: settings.stateDirectory, keys: keys)
+      var setup = UserCore.Setup(
+        identity: node.identity, certificateExpiresAt: { node.certificates.identity.expiresAt },
+        models: models, readers: readers, keys: keys, leader: leader,
+        stateDirectory: settings.stateDirectory, logger: node.logger)
+      setup.anyMaster = anyMaster
+      setup.limits = limits
+      setup.indexPath = settings.stateDirectory + "/index"
+      setup.database = database
+      setup.wordLists = wordLists
+      setup.keyControl = node.keyControlChannel()
+      setup.audit = node.audit
+      let user = try await blocking { [setup] in
+        try ImageUser(setup, sentences: sentences, summaryLabels: summaryLabels, pageURL: pageURL)
       }
-      let cache = await blocking {
-        CacheFolder(path: settings.stateDirectory + "/cache", capacityBytes: limits.cacheBytes)
-      }
-      let user = ImageUser(
-        identity: node.identity,
-        certificateExpiresAt: { node.certificates.identity.expiresAt },
-        models: models, readers: readers, keys: keys, master: leader,
-        anyMaster: anyMaster, queries: queries, cache: cache,
-        unreportedPath: settings.stateDirectory + "/unreported", limits: limits,
-        indexPath: settings.stateDirectory + "/index", database: database,
-        wordLists: wordLists, sentences: sentences, summaryLabels: summaryLabels,
-        pageURL: pageURL, keyControl: node.keyControlChannel(), audit: node.audit,
-        logger: node.logger)
-      user.register(on: &router)
-      return UserService(user: user, readers: readers, workers: node.workers)
+      user.host.register(on: &router)
+      return UserService(host: user.host, workers: node.workers)
     }
   }
 }
 
 private struct UserService: NodeService {
-  let user: ImageUser
-  let readers: ReaderPool
+  let host: FeatureHost
   let workers: Workers
 
-  var interceptors: [any ServerInterceptor] { user.interceptors }
-  var facts: Logger.Metadata { user.facts }
+  var interceptors: [any ServerInterceptor] { host.interceptors }
+  var facts: Logger.Metadata { host.facts }
 
-  func start() {
-    user.start(on: workers)
-  }
+  func start() { host.start(on: workers) }
 
-  func stop() async {
-    _ = try? await user.link.run { try await user.accessReporter.send(to: user.master) }
-  }
+  func stop() async { await host.stop() }
 
-  func collect(into metrics: inout MetricsPage) {
-    readers.collect(into: &metrics)
-    let usage = user.cache.folder.usage
-    metrics.gauge("sfmedir_cache_bytes", "Size of the cache on disk.", UInt64(usage.bytes))
-    for (outcome, count) in [("hit", usage.hits), ("miss", usage.misses)] {
-      metrics.counter(
-        "sfmedir_cache_reads_total", "Entries that the cache had, or had to get.", count,
-        [("outcome", outcome)])
-    }
-  }
+  func collect(into metrics: inout MetricsPage) { host.collect(into: &metrics) }
 
   func purge(through logIndex: UInt64) async throws -> [String] {
-    try await user.purge(through: logIndex)
+    try await host.purge(through: logIndex)
   }
 
   func purge(erasuresOf sites: Set<String>, through logIndex: UInt64) async throws -> [String] {
-    try await user.purge(erasuresOf: sites)
+    try await host.purge(erasuresOf: sites)
   }
 }
 

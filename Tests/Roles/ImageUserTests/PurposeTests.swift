@@ -8,6 +8,7 @@ import SiteClient
 import SiteMessages
 import TestScheduling
 import Testing
+import UserTestSupport
 
 /// What the user's daemon admits for each purpose, and the exports that rest on it. The first
 /// patient is withheld, and the third one's series may show a face.

@@ -8,8 +8,9 @@ import RPC
 import TestScheduling
 import TestSupport
 import Testing
+import UserTestSupport
 
-@testable import ImageUser
+@testable import UserCore
 
 @Suite(.calls, .teardown) struct RewrittenObjectTests {
   @Test func aRunningListingFollowsAMergeWithoutAnAlarm() async throws {
@@ -22,14 +23,14 @@ import Testing
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
       certificateExpiresAt: { Timestamp(milliseconds: 42) },
-      models: fixture.user.models, readers: fixture.user.readers,
+      models: fixture.core.resources.models, readers: fixture.core.resources.readers,
       keys: network.keySource(TestImages.keys()),
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
       limits: limits, logger: network.logger)
     let view = try await CatalogueView(
-      current: CaseAccess(user: fixture.user, context: .background()))
+      current: fixture.core.site.access())
     let before = try await view.files(ofSeries: 1).map(\.fileID)
     try #require(before.count == 6)
 
@@ -38,7 +39,7 @@ import Testing
     #expect(try await view.files(ofSeries: 1).map(\.fileID) == before)
     #expect(try await view.index.objects(ofSeries: 1).count == 1)
     #expect(try await fixture.get(before[3]).file == files[3])
-    try await fixture.user.raiseAlarms()
+    try await fixture.core.raiseAlarms()
     #expect(network.audit.alarms == [])
   }
 }

@@ -6,8 +6,7 @@ import SiteClient
 import SiteMessages
 import TestScheduling
 import Testing
-
-@testable import ImageUser
+import UserTestSupport
 
 /// A call about many series or files does not wait for one answer of the masters after the other.
 @Suite(.calls) struct RoundTripTests {
@@ -34,7 +33,7 @@ import Testing
         return try await fixture.listing(.init(withFiles: true, ids: series)).files.map(\.fileID)
       case .pseudonymisedFiles:
         let reply = try await fixture.listing(
-          .init(ids: series, pseudonymised: true, withOmissions: true))
+          .init(ids: series, purpose: .research, withOmissions: true))
         return files.filter((reply.files.map(\.fileID) + reply.omissions.map(\.fileID)).contains)
       case .headersOfSeries: return try await fixture.headers(GetHeadersRequest(fileIDs: series))
       case .namedFiles:

@@ -42,7 +42,8 @@ def assert_index(cluster, stored, *options):
 def test_the_swift_suite_of_the_user_passes_with_this_engine(lab, options):
     """Runs the tests of the user's daemon, which `make test` runs with the embedded engine."""
     server = Server(lab, shards=options.shards)
-    done = run("swift", "test", "--skip-build", "--filter", "ImageUserTests", cwd=ROOT, check=False,
+    done = run("swift", "test", "--skip-build", "--filter", r"^(ImageUser|User\w+)Tests\.",
+               cwd=ROOT, check=False,
                environment={"SFMEDIR_TEST_DATABASE": server.url}, stderr=subprocess.STDOUT,
                seconds=3000)
     lines = [line for line in done.stdout.splitlines() if "✘" in line or "Test run with" in line]

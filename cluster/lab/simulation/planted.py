@@ -35,7 +35,7 @@ FAULTS = {
         ),
     ],
     "a cache outlives a removal": [
-        ("ChangeWatch", "|| !message.changes.isEmpty", "|| !message.changes.isEmpty && !PLANTED"),
+        ("ChangeFeed", "|| !message.changes.isEmpty", "|| !message.changes.isEmpty && !PLANTED"),
     ],
     "an answer before the flush of a segment": [
         (
