@@ -54,6 +54,8 @@ struct ListService {
     guard request.put.count <= CaseLists.maximumEntries else { throw Self.full }
     let context = access.context
     let view = try await catalogue(access)
+    // Masters accept the rows of lists at any level, but an older daemon would drop their views.
+    try await lists.rows.requireLevel(context)
     var change = request
     if change.author.isEmpty { change.author = context.identity.author }
     change.put = try await files(of: request.put, in: view)

@@ -56,6 +56,15 @@ import UserTestSupport
     ).flatMap(\.settings)
   }
 
+  @Test func belowTheLevelListsAreOnlyRead() async throws {
+    fixture.master.alter(MasterCloudMethods.lookup) { $0.level = 1 }
+    #expect(await refusalOf { try await change() }?.reason == .levelTooLow)
+    #expect(try await lists().isEmpty)
+    fixture.master.alter(MasterCloudMethods.lookup) { _ in }
+    try await change()
+    #expect(try await lists().count == 1)
+  }
+
   @Test func aListIsSealedAndBelongsToItsAuthor() async throws {
     let file = try await fixture.store(TestImages.png()).bytes
     #expect(try await change(put: [file, file]) == [file])

@@ -41,6 +41,11 @@ package struct ValueRows: Sendable {
     return try found.rows.first { $0.name == name }.map(found.cipher.open) ?? PlainRow(name)
   }
 
+  /// Throws `LevelTooLow` while the cluster is below the level of this version.
+  package func requireLevel(_ context: CallContext) async throws {
+    try await rows.requireLevel(context)
+  }
+
   /// Commits new values. An empty one deletes its row.
   @discardableResult
   package func write(
