@@ -164,9 +164,10 @@ import Testing
     let header = QueryImagesHeader(
       count: 10, region: PictureRegion(x: 1, y: 2, width: 3, height: 4), everySeries: true,
       filter: SeriesFilter(
-        modalities: ["CT", "MR"], sites: ["north"], labels: [Label(key: "a", value: "b=c")],
+        sites: ["north"], labels: [Label(key: "a", value: "b=c")],
         ages: AgeRange(least: 5, most: 9), since: 20_260_301, text: "a b",
-        ids: [SeriesID(marking: sha256([1])).bytes]),
+        ids: [SeriesID(marking: sha256([1])).bytes]
+      ).with(.modality, ["CT", "MR"]),
       anyKind: true, frameNumber: 7, withoutHead: true)
     let pairs = SearchParameters.pairs(of: header).map { (name: $0.0, value: $0.1) }
     #expect(try SearchParameters.header(Parameters(pairs, known: SearchParameters.names)) == header)

@@ -22,11 +22,14 @@ import Testing
         ("label", "Tumour Grade=a=b"), ("label", "seen"), ("text", "a"), ("text", "no b"),
         ("patient", "Doe, J"), ("uid", "1.2"),
       ], door)
+    let bodyPart = try #require(Attribute.all.first { $0.name == "body_part" })
     let expected = SeriesFilter(
-      modalities: ["CT", "MR", "PT"], planes: ["axial"], bodyParts: ["chest"], sexes: ["F", "O"],
       patients: ["Doe, J"], names: ["1.2"],
       labels: [Label(key: "tumour_grade", value: "a=b"), Label(key: "seen")],
-      ages: AgeRange(least: 60, most: 255), since: 20_250_301, until: 20_260_228, text: "a, no b")
+      ages: AgeRange(least: 60, most: 255), since: 20_250_301, until: 20_260_228, text: "a, no b"
+    )
+    .with(.modality, ["CT", "MR", "PT"]).with(bodyPart, ["chest"]).with(.plane, ["axial"])
+    .with(.sex, ["F", "O"])
     #expect(filter == expected)
     #expect(try parse(Filter.parameters(of: filter)) == filter)
   }
