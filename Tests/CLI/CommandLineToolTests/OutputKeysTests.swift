@@ -140,7 +140,7 @@ import Testing
       ClusterReport.line(of: daemon).keys == [
         "type", "role", "address", "state", "node", "version", "master", "model_version",
         "code_space", "encoder", "encoder_version", "files_to_recode", "series_to_derive",
-        "files_to_embed", "image_key_version",
+        "files_to_embed", "jobs", "image_key_version",
         "index_key_version", "certificate_expires_milliseconds", "problem", "workers",
       ])
     var user = DaemonReport(role: .imageUser, address: "h:1")

@@ -136,7 +136,7 @@ struct ClusterReport: Sendable {
       guard let status = daemon.status else { continue }
       if daemon.role == .imageUser { output.print(Self.indexText(status)) }
       if daemon.role.hasEncoder {
-        for line in status.searchLines { output.print(printable(line)) }
+        for line in status.searchLines + status.jobLines { output.print(printable(line)) }
         status.findings?.printCards(of: status.node, to: output)
       }
     }

@@ -88,6 +88,7 @@ extension NodeStatusReply {
       line["sentence_model"] = .string(sentenceModel)
       line["reports_to_embed"] = JSONValue(reportsToEmbed)
     }
+    line["jobs"] = jobsJSON
     pixels?.add(to: &line)
     if let findings { line["findings"] = .object(findings.cardsJSON) }
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }

@@ -27,6 +27,7 @@ struct StatusCommand: ClusterCommand {
       index_key_version, certificate_expires_milliseconds, problem, workers, \
       for owners and users encoder, encoder_problem, \
       encoder_version, encoders if there are several, \
+      jobs (name, waiting, done, failing, running, problem, elsewhere), \
       series_to_derive, sentence_model, reports_to_embed, \
       files_to_recode, files_to_embed and heads (key, classes, pictures, \
       precision, precision_without, obstacle, campaign, by_descriptors), for users findings \
