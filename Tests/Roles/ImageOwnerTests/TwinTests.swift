@@ -79,6 +79,20 @@ import Testing
     #expect(try await fixture.study(3, of: first).patientID != mia.patientID)
   }
 
+  @Test(arguments: [("Lind^Lena", "1"), ("Lind^M", "2")])
+  func anOnlyStudyGivesItsTwinNeitherItsFormerIDNorLabels(name: String, id: String) async throws {
+    let lena = try await fixture.study(1, of: person(name, id: id))
+    try await fixture.label(.id(lena.patientID), ["allergy": "iodine"])
+    let mia = try await fixture.study(2, of: person("Lind^Mia"))
+    try await fixture.withhold(id: lena.patientID)
+    #expect(try await fixture.study(1, of: person("Lind^Mia")).patientID == mia.patientID)
+    let erased = try? await fixture.erasedIDs(.id(lena.patientID))
+    #expect(erased?.contains(mia.patientID) != true)
+    #expect(try await fixture.patient(mia.patientID).record?.formerIDs == [])
+    #expect(try await fixture.labels() == ["", ""])
+    #expect(try await fixture.areWithheld([lena, mia]) == [true, true])
+  }
+
   @Test func aGivenNameThatIsCorrectedInAllStudiesLeavesOnePatient() async throws {
     let her = try await fixture.study(1, of: person("Lind^Ana"))
     let second = try await fixture.study(2, of: person("Lind^Ana"))

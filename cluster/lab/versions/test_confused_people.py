@@ -40,7 +40,7 @@ def test_two_people_under_one_id_open_whole_and_can_be_split(lab, first_release)
     cluster.programs = PROGRAMS
     cluster.up()
     cluster.wait_until_working()
-    split = call("ChangePatients", act="split", subjects=[{"id": his["study_id"]}])
+    split = call("SplitPatient", subjects=[{"id": his["study_id"]}])
     cluster.command("rm", "--erase", confused, refusal="admin upgrade")
     cluster.command(*split, refusal="admin upgrade")
 

@@ -186,8 +186,13 @@ struct PatientPlacement {
     let target = try await match(for: study, besides: current)
     try await register.loadObjects(of: target.map { [$0] } ?? [])
     if try await keepPerson(current, known: held, in: study, as: target) { return }
+    let hasObjected = draft.isWithheld(study)
     let new = try await give(study, to: target)
-    if register.studies(of: current).isEmpty { return }
+    if register.studies(of: current).isEmpty {
+      // No proposed merge can carry the objection of a patient without studies.
+      guard hasObjected, let held, PatientMatch.keepsPerson(from: held, to: stated) else { return }
+      return try await PatientObjections(register).extend(around: new, hasObjected: true)
+    }
     if record.hasSeveralPeople {
       try await register.forget([study], of: current)
     } else if let held,
@@ -220,7 +225,11 @@ struct PatientPlacement {
     let isUnidentified = record.confirmed.map { PatientTraits($0) }
       .allSatisfy { $0.id.isEmpty || $0.isUnidentified }
     let isRenamed = target == nil && old.map { PatientMatch.renames($0, to: stated) } == true
-    let mayBeKept = old.map { PatientMatch.keepsPerson(from: $0, to: stated) } == true
+    // A patient with studies that never had the former alias may be a twin.
+    let isRefiled = old.map { alias in
+      PatientMatch.keepsPerson(from: alias, to: stated)
+        && target.map { hasOnlyStudies($0, formerlyOf: alias) } != false
+    }
     if let old,
       PatientMatch.provesPerson(
         from: old, to: stated, of: record, joining: target.flatMap { register[$0] },
@@ -236,7 +245,7 @@ struct PatientPlacement {
         try register.assign(other, to: id)
       }
       try await PatientObjections(register).extend(around: id, hasObjected: hasObjected)
-    } else if isSole, isUnidentified || mayBeKept && !isRenamed {
+    } else if isSole, isUnidentified || isRefiled == true && !isRenamed {
       // The former alias does not go on to name the person: it may be that of a twin, and the id of
       // an emergency may be given out again.
       let hasObjected = draft.isWithheld(study)
@@ -250,5 +259,14 @@ struct PatientPlacement {
       return false
     }
     return true
+  }
+
+  /// Whether each study of a loaded patient has replaced files that state this alias.
+  private func hasOnlyStudies(_ id: PatientID, formerlyOf alias: PatientAlias) -> Bool {
+    let former = register.objects(of: id).filter {
+      PatientMatch.fits(PatientAlias(id: $0.common.patient.id, of: $0.common.dicom), alias)
+        && $0.view?.hidden.isEmpty == false
+    }
+    return Set(former.map(\.lineage.study)) == register.studies(of: id)
   }
 }
