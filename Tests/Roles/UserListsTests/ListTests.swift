@@ -57,10 +57,10 @@ import UserTestSupport
   }
 
   @Test func belowTheLevelListsAreOnlyRead() async throws {
-    fixture.master.alter(MasterCloudMethods.lookup) { $0.level = 1 }
+    fixture.master.alter(MasterCloudMethods.clusterStatus) { $0.level = 1 }
     #expect(await refusalOf { try await change() }?.reason == .levelTooLow)
     #expect(try await lists().isEmpty)
-    fixture.master.alter(MasterCloudMethods.lookup) { _ in }
+    fixture.master.alter(MasterCloudMethods.clusterStatus) { _ in }
     try await change()
     #expect(try await lists().count == 1)
   }

@@ -43,7 +43,7 @@ package struct ValueRows: Sendable {
 
   /// Throws `LevelTooLow` while the cluster is below the level of this version.
   package func requireLevel(_ context: CallContext) async throws {
-    try await rows.requireLevel(context)
+    try await rows.requireLevel(as: .imageUser, context)
   }
 
   /// Commits new values. An empty one deletes its row.

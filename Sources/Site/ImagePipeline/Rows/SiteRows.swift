@@ -19,14 +19,24 @@ public struct SiteRows: Sendable {
     self.master = master
   }
 
-  /// Throws `LevelTooLow` while the cluster is below the level that an owner's changes need. Once
-  /// the cluster has reached that level, the method makes no call.
-  public func requireLevel(_ context: CallContext) async throws {
+  /// Throws `LevelTooLow` while the cluster is below the level that changes need. Once the cluster
+  /// has reached that level, the method makes no call.
+  ///
+  /// - Parameter role: this daemon's role. Only an owner may make a lookup, which is cheaper than
+  ///   the cluster's status.
+  public func requireLevel(as role: Role = .imageOwner, _ context: CallContext) async throws {
     if hasLevel.withLock({ $0 }) { return }
-    let unused = [UInt8](repeating: 0, count: ObjectLimits.tokenBytes)
-    let replies = try await collect(
-      MasterCloudMethods.lookup, LookupRequest(typedNames: [unused]), context)
-    let level = max(ClusterLevel.first, replies.last?.level ?? 0)
+    let stated: UInt32?
+    if role == .imageOwner {
+      let request = LookupRequest(typedNames: [Array(repeating: 0, count: ObjectLimits.tokenBytes)])
+      stated = try await collect(MasterCloudMethods.lookup, request, context).last?.level
+    } else {
+      stated = try await context.retrying {
+        try await master.unary(
+          MasterCloudMethods.clusterStatus, Empty(), CallOptions(within: context))
+      }.level
+    }
+    let level = max(ClusterLevel.first, stated ?? 0)
     guard level >= ClusterLevel.ofTypedRows else {
       throw RPCError(
         .levelTooLow,
