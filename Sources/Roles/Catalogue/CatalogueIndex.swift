@@ -326,8 +326,8 @@ package actor CatalogueIndex {
       return false
     }
     hasErasedTerms = true
-    return try folder.remove(
-      changed, using: engine, schema: IndexSchema.name(coding, lists), keys: keys)
+    try folder.remove(changed, using: engine, schema: IndexSchema.name(coding, lists), keys: keys)
+    return true
   }
 
   /// Rewrites the index's files of pictures (segments) that still hold removed pictures. Other

@@ -35,9 +35,6 @@ final class EmbeddedEngine: IndexEngine {
       for (segment, file) in zip(manifest.segments, files.dropFirst()) {
         try store.load(segment, from: file)
       }
-      for table in ["series_terms", "report_terms", "shared_reports"] where manifest.layout == nil {
-        try database.execute("DROP TABLE main.\(table)")
-      }
     } else {
       try database.execute(
         IndexSchema.text(replacing: [
@@ -62,7 +59,7 @@ final class EmbeddedEngine: IndexEngine {
   func save(in folder: IndexFolder, on actor: isolated any Actor) async throws -> (
     IndexFolder.Manifest, [SealedFile]
   ) {
-    var manifest = IndexFolder.Manifest(seed: seed, layout: 2)
+    var manifest = IndexFolder.Manifest(seed: seed)
     let segments = try store.save(in: folder, to: &manifest)
     try database.commit()
     defer { try? database.begin() }

@@ -35,8 +35,6 @@ package final class IndexFolder: Sendable {
     var progress = IndexProgress()
     /// The position in the masters' changes, as an encoded `ObjectChanges` without changes.
     var mark: [UInt8] = []
-    /// 2, or nil if the first release has written the text index into the catalogue's file.
-    var layout: Int?
     /// The saved text index, or nil if it must be built from the catalogue.
     var texts: Texts?
   }

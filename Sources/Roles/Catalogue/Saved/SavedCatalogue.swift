@@ -71,15 +71,14 @@ final class SavedCatalogue: IndexEngine {
 }
 
 extension IndexFolder {
-  /// Removes objects from the checkpoint, if there is one. Returns false if its layout does not
-  /// allow that. After an error the checkpoint must be replaced.
+  /// Removes objects from the checkpoint, if there is one. After an error the checkpoint must be
+  /// replaced.
   ///
   /// - Parameter engine: the index in memory, which shares segments with the checkpoint.
   func remove(_ changed: Set<ObjectID>, using engine: EmbeddedEngine, schema: String, keys: KeyRing)
-    throws -> Bool
+    throws
   {
-    guard let (old, files) = try read(schema: schema, keys: keys) else { return true }
-    guard old.layout != nil else { return false }
+    guard let (old, files) = try read(schema: schema, keys: keys) else { return }
     var manifest = old
     let catalogue = try SavedCatalogue(old, in: files[0], words: engine.words)
     let known = try changed.sorted().filter { try catalogue.entry(of: $0) != nil }
@@ -94,6 +93,5 @@ extension IndexFolder {
     }
     let kept = [files[0]] + segments.map(\.1) + files.suffix(manifest.texts == nil ? 0 : 1)
     try write(manifest, with: kept, schema: schema, keys: keys)
-    return true
   }
 }
