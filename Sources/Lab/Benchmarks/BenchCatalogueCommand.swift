@@ -36,7 +36,9 @@ struct BenchCatalogueCommand: ToolCommand {
     "no filter": SeriesFilter(),
     "axial CT, as a query": SeriesFilter().with(.modality, ["CT", ""]).with(.plane, ["axial", ""]),
     "chest CT, F, 43 to 67": SeriesFilter(
-      modalities: ["CT"], bodyParts: ["CHEST"], sexes: ["F"], ages: AgeRange(least: 43, most: 67)),
+      ages: AgeRange(least: 43, most: 67),
+      attributes: [AttributeCondition(name: "body_part", values: ["CHEST"])]
+    ).with(.modality, ["CT"]).with(.sex, ["F"]),
     "MR of one year": SeriesFilter(since: 20_190_101, until: 20_191_231).with(.modality, ["MR"]),
     "one diagnosis": SeriesFilter(labels: [Label(key: "diagnosis", value: "C17")]),
     "one patient": SeriesFilter(patients: ["P0000123"]),
