@@ -17,6 +17,8 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 THRESHOLDS = ROOT / ".ci/coverage.txt"
 # Percentage points below the measured value: timing decides whether some lines run.
 MARGIN = 2
+# The core and the features of a daemon count as that daemon.
+FEATURE = re.compile(r"^(Owner|User)\w+")
 # Their generators have tests.
 GENERATED = re.compile(r"Messages/Generated/|\.pb-c\.|Wire/registry\.c$")
 
@@ -48,7 +50,7 @@ def measure(build):
         path = pathlib.Path(file["filename"])
         if not path.is_relative_to(ROOT / "Sources") or GENERATED.search(str(path)):
             continue
-        counts = lines[path.relative_to(ROOT / "Sources").parts[1]]
+        counts = lines[FEATURE.sub(r"Image\1", path.relative_to(ROOT / "Sources").parts[1])]
         counts[0] += file["summary"]["lines"]["covered"]
         counts[1] += file["summary"]["lines"]["count"]
     if not lines:
