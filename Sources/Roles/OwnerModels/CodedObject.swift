@@ -97,13 +97,11 @@ extension ModelWork {
   ) async throws {
     try await inTurn {
       let listed = try await records(of: batch.items, withoutRegions: withoutRegions)
-      let wanted = stillRecodable(listed)
-      let errors = try await change(wanted)
-      let tried = Set(wanted.map(\.objectID))
+      let errors = try await change(stillRecodable(listed))
       let staying = Set(try await records(of: batch.items, withoutRegions: true).map(\.objectID))
       let unchanged = RPCError(.aborted, "the masters have got no new codes or embeddings for it")
       for object in batch.items where staying.contains(object.id) {
-        guard let errors, tried.contains(object.id) else {
+        guard let errors else {
           batch.skip(object)
           continue
         }

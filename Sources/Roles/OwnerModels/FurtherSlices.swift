@@ -108,7 +108,7 @@ struct FurtherSlices: CommitRule {
     do { try await describe(series, work, choosesAgain: choosesAgain) } catch {
       // Its file brings the series back when the inference server works again.
       if error is InferenceError { return batch.skip(series) }
-      let isOutage = Task.isCancelled || work.owner.isOutage(error)
+      let isOutage = Task.isCancelled ? true : await work.owner.isOutage(error)
       if isOutage || RPCError(answering: error).code == .unavailable
         || batch.failures(of: series) + 1 < Self.maximumAttempts
       {

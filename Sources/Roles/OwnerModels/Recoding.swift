@@ -28,7 +28,7 @@ enum Recoding {
     for record in records {
       try await work.owner.yieldToUploads()
       do { objects.append(try await recoded(record, at: work.owner)) } catch {
-        if work.owner.isOutage(error) { throw error }
+        if await work.owner.isOutage(error) { throw error }
         work.owner.damage.note(error, of: "object \(record.objectID.hex.prefix(32))")
         errors[record.objectID] = error
       }

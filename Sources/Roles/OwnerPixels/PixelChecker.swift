@@ -31,7 +31,7 @@ struct PixelChecker: Sendable {
   let eyes: Locked<PixelEye>
   /// More files often follow a change, so a series settles first.
   let backlog = JobBacklog<SeriesID>(
-    settling: .seconds(2), capacity: maximumSeries, takesRequests: true)
+    settling: .seconds(2), capacity: 2 * maximumSeries, takesRequests: true)
   let checkedFiles = Locked<UInt64>(0)
 
   var eye: PixelEye { eyes.withLock { $0 } }

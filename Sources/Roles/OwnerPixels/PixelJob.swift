@@ -11,6 +11,7 @@ import SiteMessages
 /// After a restart, the masters list the series that lack their mark. Each owner of a site reads
 /// that list, so that each can tell the backlog.
 extension PixelChecker {
+  /// The most series of one search. The backlog has as much room again for new ones.
   static let maximumSeries = 200_000
   /// The most files of several series that share their lookups and their commit. A caller may have
   /// to wait for all of them.

@@ -42,16 +42,19 @@ struct Rewriting: Sendable {
 
   func mergingJob() -> Job<SeriesID> {
     let last = Locked(ListRewritesReply())
-    let search = JobSearch(scope: .site, pauses: .every(Self.pause), after: Self.pause) {
-      _ -> JobPage<SeriesID> in
-      let request = ListRewritesRequest(
-        scannedUntilMilliseconds: last.withLock { $0.scannedUntilMilliseconds },
-        quietMilliseconds: owner.limits.quietTime.wholeMilliseconds)
-      let reply = try await owner.ask(MasterCloudMethods.listRewrites, request, .background())
-      last.withLock { $0 = reply }
-      let series = reply.seriesIDs.compactMap { SeriesID($0) }
-      return JobPage(series.shuffled(using: &Runtime.random), next: reply.more ? [] : nil)
-    }
+    let search = JobSearch(
+      scope: .site, pauses: .every(Self.pause), after: Self.pause,
+      // The queue drops the series of the last page then.
+      handedOver: { last.withLock { $0 = ListRewritesReply() } },
+      page: { _ -> JobPage<SeriesID> in
+        let request = ListRewritesRequest(
+          scannedUntilMilliseconds: last.withLock { $0.scannedUntilMilliseconds },
+          quietMilliseconds: owner.limits.quietTime.wholeMilliseconds)
+        let reply = try await owner.ask(MasterCloudMethods.listRewrites, request, .background())
+        last.withLock { $0 = reply }
+        let series = reply.seriesIDs.compactMap { SeriesID($0) }
+        return JobPage(series.shuffled(using: &Runtime.random), next: reply.more ? [] : nil)
+      })
     return Job(
       "merge", priority: .background, backlog: JobBacklog(capacity: 10_000),
       retries: JobRetries(pauses: Self.retries, attempts: 30), search: search

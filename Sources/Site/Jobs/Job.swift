@@ -108,8 +108,8 @@ public struct JobStep: Sendable {
   }
 }
 
-/// The rank of a job. While a job of a higher rank works, each batch of a lower one waits up to a
-/// second. No job waits for one of a lower rank.
+/// The rank of a job. While a job of a higher rank works, a lower one waits and works in turns
+/// of a second. No job waits for one of a lower rank.
 public enum JobPriority: Sendable, Comparable {
   /// Work that may take days, such as a migration.
   case background
@@ -125,8 +125,8 @@ public struct JobRetries: Sendable {
   let raisesAlert: Bool
 
   /// - Parameters:
-  ///   - attempts: the number of failures in a row after which the item is dropped. An event or a
-  ///     search can bring it back.
+  ///   - attempts: the number of failures in a row after which the item is tried only if an event,
+  ///     a request or a search brings it again. It still counts as failing.
   ///   - raisesAlert: whether the job's worker counts as failing while an item fails.
   public init(
     pauses: Backoff = Backoff(first: .seconds(10), longest: .hours(1)), attempts: Int = .max,

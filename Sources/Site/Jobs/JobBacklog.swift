@@ -12,8 +12,8 @@ public final class JobBacklog<Item: Hashable & Sendable>: Sendable {
     var wantsSearch = false
     /// Whether an item was dropped for lack of room since the last search began.
     var hasOverflowed = false
-    /// Whether an item has used up its attempts since then, so that the next search is needed.
-    var hasGivenUp = false
+    /// Whether an item was left to a search since then, so that the next one must not be left out.
+    var hasLeftItems = false
     /// The items that the search has announced besides its last page.
     var remaining = 0
     var done: UInt64 = 0
@@ -147,7 +147,7 @@ public final class JobBatch<Item: Hashable & Sendable>: Sendable {
     result.withLock { $0.errors[item] = error }
   }
 
-  /// Drops an item that is neither done nor to blame. A later search may find it again.
+  /// Drops an item that is neither done nor to blame. The next search may find it again.
   public func skip(_ item: Item) { result.withLock { _ = $0.skipped.insert(item) } }
 
   /// Leaves the items for which `isKept` returns false to a later batch. The first one stays, so

@@ -77,20 +77,20 @@ struct JobRunner<Item: Hashable & Sendable>: Sendable {
       for item in result.items {
         guard let error = result.errors[item] else {
           state.items.succeed(item)
-          if !result.skipped.contains(item) { state.done += 1 }
+          if result.skipped.contains(item) { state.hasLeftItems = true } else { state.done += 1 }
           continue
         }
         state.itemProblem = "\(error)"
         let failures = state.items.failures(of: item) + 1
-        let hasRoom = failures > 1 || state.items.failing < backlog.capacity
-        guard hasRoom, failures < job.retries.attempts else {
-          state.hasOverflowed = state.hasOverflowed || !hasRoom
-          state.hasGivenUp = true
+        guard failures > 1 || state.items.failing < backlog.capacity / 2 else {
+          state.hasLeftItems = true
           state.items.succeed(item)
           continue
         }
+        let rests = failures >= job.retries.attempts
+        if rests { state.hasLeftItems = true }
         let pause = job.retries.pauses.delay(afterFailures: failures)
-        state.items.fail(item, retryAt: state.clock.now + pause)
+        state.items.fail(item, retryAt: rests ? nil : state.clock.now + pause)
       }
     }
   }
@@ -104,7 +104,8 @@ struct JobRunner<Item: Hashable & Sendable>: Sendable {
     backlog.state.withLock { state in
       let now = state.clock.now
       for item in page.items where !onlyCounts { state.items.find(item, at: now) }
-      state.remaining = max(0, page.remaining) + (onlyCounts ? page.items.count : 0)
+      let others = page.items.count { !state.items.contains($0) }
+      state.remaining = max(0, page.remaining) + others
       state.done += UInt64(clamping: page.done)
     }
     return page

@@ -7,8 +7,8 @@ final class JobSchedule<Item: Hashable & Sendable> {
     case paused(until: Instant?)
     /// The page after this position follows when the items of the last one have been tried.
     case reading(after: [UInt8])
-    /// The last page was read, and its items are being tried.
-    case ending
+    /// The last page was read when the job had done so many items, and its items are being tried.
+    case ending(done: UInt64)
 
     /// Whether the next page is the first one.
     var isAtStart: Bool {
@@ -39,6 +39,8 @@ final class JobSchedule<Item: Hashable & Sendable> {
   /// Since when the job has yielded to the daemon's activity, and to other jobs.
   private var yieldsSince: Instant?
   private var outrankedSince: Instant?
+  /// The end of the time for which the job runs beside those of a higher priority.
+  private var turnEnd: Instant?
 
   private var job: Job<Item> { runner.job }
   private var backlog: JobBacklog<Item> { job.backlog }
@@ -46,7 +48,7 @@ final class JobSchedule<Item: Hashable & Sendable> {
 
   /// The time within which a job notices a takeover, or the end of an outage.
   private static var poll: Duration { .seconds(2) }
-  /// The longest wait of a batch for jobs of a higher priority.
+  /// The longest wait for jobs of a higher priority, and the length of the turn after it.
   private static var courtesy: Duration { .seconds(1) }
 
   private init(_ job: Job<Item>, in queue: JobQueue, runsJobs: @escaping @Sendable () -> Bool) {
@@ -129,10 +131,16 @@ final class JobSchedule<Item: Hashable & Sendable> {
     if let yieldsSince, let patience = job.yielding?.patience, now < yieldsSince + patience {
       return min(.seconds(1), yieldsSince + patience - now)
     }
+    guard turnEnd.map({ now >= $0 }) != false, runner.queue.hasWork(above: job.priority) else {
+      outrankedSince = nil
+      return nil
+    }
     let since = outrankedSince ?? now
-    let waits = now < since + Self.courtesy && runner.queue.hasWork(above: job.priority)
-    outrankedSince = waits ? since : nil
-    return waits ? Self.courtesy / 4 : nil
+    outrankedSince = since
+    if now < since + Self.courtesy { return Self.courtesy / 4 }
+    outrankedSince = nil
+    turnEnd = now + Self.courtesy
+    return nil
   }
 
   // MARK: Searching
@@ -167,7 +175,7 @@ final class JobSchedule<Item: Hashable & Sendable> {
       guard case .paused(let until) = search else {
         return state.items.firstDue(in: .found) == nil ? searchRetry ?? now : nil
       }
-      let hasRoomAgain = state.hasOverflowed && state.items.count == 0
+      let hasRoomAgain = state.hasOverflowed && state.items.count == state.items.failing
       return searchRetry ?? (hasRoomAgain ? now : until)
     }
   }
@@ -177,7 +185,6 @@ final class JobSchedule<Item: Hashable & Sendable> {
     guard let rules = job.search, let due = nextPage, due <= now else { return }
     var problem = ""
     do {
-      try await runner.queue.requirement()
       try await advance(rules)
       searchFailures = 0
       searchRetry = nil
@@ -197,7 +204,8 @@ final class JobSchedule<Item: Hashable & Sendable> {
 
   private func advance(_ rules: JobSearch<Item>) async throws {
     let isElsewhere = backlog.state.withLock { $0.isElsewhere }
-    if search.isAtStart {
+    let isAtStart = search.isAtStart
+    if isAtStart {
       search = .reading(after: [])
       let isWanted = backlog.state.withLock { state in
         let hasOverflowed = exchange(&state.hasOverflowed, with: false)
@@ -207,7 +215,12 @@ final class JobSchedule<Item: Hashable & Sendable> {
         searches = 0
         searchedVersion = nil
       }
-      if backlog.state.withLock({ exchange(&$0.hasGivenUp, with: false) }) { searchedVersion = nil }
+      if backlog.state.withLock({ exchange(&$0.hasLeftItems, with: false) }) {
+        searchedVersion = nil
+      }
+    }
+    try await runner.queue.requirement()
+    if isAtStart {
       let version = try await rules.version?()
       if let version, version == searchedVersion { return pause(rules) }
       searchedVersion = nil
@@ -216,10 +229,17 @@ final class JobSchedule<Item: Hashable & Sendable> {
     if case .reading(let position) = search {
       let page = try await runner.readPage(after: position, onlyCounts: isElsewhere)
       if isElsewhere { return pause(rules) }
-      search = page.next.map { .reading(after: $0) } ?? .ending
+      search = page.next.map { .reading(after: $0) } ?? .ending(done: backlog.progress.done)
       guard page.next == nil, page.items.isEmpty else { return }
     }
-    if backlog.progress.failing == 0 { try await rules.completed?() }
+    let progress = backlog.progress
+    let remaining = backlog.state.withLock { $0.remaining }
+    // The search knows more items than its pages had room for.
+    if case .ending(let done) = search, remaining > 0, progress.done > done {
+      search = .reading(after: [])
+      return
+    }
+    if progress.failing == 0 { try await rules.completed?() }
     pause(rules)
   }
 

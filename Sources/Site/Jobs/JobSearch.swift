@@ -46,7 +46,8 @@ public struct JobPage<Item: Sendable>: Sendable {
   /// - Parameters:
   ///   - items: the most urgent first.
   ///   - next: the position of the next page, or nil if this is the last one.
-  ///   - remaining: the number of items that are known to wait besides these.
+  ///   - remaining: the number of items that are known to wait besides these. If the last page
+  ///     has some, another search follows as soon as its items have been tried.
   public init(_ items: [Item], next: [UInt8]? = nil, remaining: Int = 0) {
     self.items = items
     self.next = next

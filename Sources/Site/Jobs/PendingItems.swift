@@ -6,12 +6,14 @@ struct PendingItems<Item: Hashable> {
   /// Why an item waits. Items are taken in the order of these cases.
   enum Lane: Int, CaseIterable {
     case requested, added, failed, found
+    /// The item has used up its attempts, and is not taken. It has no place.
+    case resting
   }
 
   private struct Entry {
     var lane: Lane
     var due: Instant
-    /// Invariant: unless the item is running, exactly one place in its lane has this ticket.
+    /// Invariant: unless the item runs or rests, exactly one place in its lane has this ticket.
     var ticket: UInt64 = 0
     var failures = 0
     var isRunning = false
@@ -72,10 +74,12 @@ struct PendingItems<Item: Hashable> {
     return true
   }
 
-  /// Adds an item of a search, unless it is known.
+  /// Adds an item of a search, unless it waits already.
   mutating func find(_ item: Item, at now: Instant) {
-    guard entries[item] == nil else { return }
-    enqueue(item, Entry(lane: .found, due: now, isOnlyFound: true), in: .found)
+    var entry = entries[item] ?? Entry(lane: .resting, due: now, isOnlyFound: true)
+    guard entry.lane == .resting else { return }
+    entry.due = now
+    enqueue(item, entry, in: .found)
   }
 
   /// Forgets the items that only a search has brought, unless they are running.
@@ -103,6 +107,7 @@ struct PendingItems<Item: Hashable> {
     entry.isRunning = false
     entry.runsAgain = false
     entries[item] = entry
+    if lane == .resting { return }
     let place = Place(item: item, ticket: entry.ticket, due: entry.due)
     var low = lanes[lane.rawValue].startIndex
     var high = lanes[lane.rawValue].endIndex
@@ -169,13 +174,16 @@ struct PendingItems<Item: Hashable> {
   }
 
   /// Ends the attempt at a running item, which has failed. That answers a request too.
-  mutating func fail(_ item: Item, retryAt due: Instant) {
+  ///
+  /// - Parameter due: nil to wait until an event, a request or a search brings the item again.
+  mutating func fail(_ item: Item, retryAt due: Instant?) {
     guard var entry = entries[item] else { return }
     if entry.failures == 0 { failing += 1 }
     entry.failures += 1
     entry.isRequested = false
-    if !entry.runsAgain { entry.due = due }
-    enqueue(item, entry, in: entry.runsAgain ? .added : .failed)
+    if entry.runsAgain { return enqueue(item, entry, in: .added) }
+    entry.due = due ?? entry.due
+    enqueue(item, entry, in: due == nil ? .resting : .failed)
   }
 
   @discardableResult

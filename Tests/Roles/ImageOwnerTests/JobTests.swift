@@ -2,6 +2,7 @@ import Base
 import ImageTestSupport
 import Messages
 import OwnerTestSupport
+import RPC
 import SiteMessages
 import TestScheduling
 import TestSupport
@@ -43,6 +44,15 @@ import Testing
     fixture.master.alter(MasterCloudMethods.lookup) { _ in }
     await eventually { patients == JobStatus(name: "patients", done: 1) }
     await workers.stop()
+  }
+
+  @Test func anErrorOfOneObjectIsNoOutageWhileTheMastersAnswer() async throws {
+    let fixture = try OwnerFixture()
+    let error = RPCError(.unavailable, "a slave is down")
+    #expect(await !fixture.owner.isOutage(error))
+    #expect(await fixture.owner.isOutage(RPCError(.logFull, "a master is absent")))
+    fixture.owner.link.note(RPCError(.mastersUnreachable, "no leader"))
+    #expect(await fixture.owner.isOutage(error))
   }
 
   @Test func theVersionOfRowsRestsOnlyInAQuietArchive() async throws {

@@ -69,15 +69,19 @@ import Testing
     await fixture.workers.stop()
   }
 
-  @Test func anItemIsDroppedAfterItsAttempts() async {
+  @Test func anItemRestsAfterItsAttemptsAndStillCountsAsFailing() async {
     let job = Job<Int>("job", batchSize: 2, retries: JobRetries(attempts: 3)) { batch in
       fixture.note([batch.failures(of: 1)])
       batch.fail(1, Failure())
     }
     job.backlog.add([1, 2])
     fixture.start(job)
-    await fixture.advance { job.backlog.progress == JobStatus(done: 1) }
+    await fixture.advance { fixture.second > 36_000 }
     #expect(fixture.batches == [[0], [1], [2]])
+    #expect(
+      job.backlog.progress == JobStatus(waiting: 1, done: 1, failing: 1, problem: "it is broken"))
+    job.backlog.add([1])
+    await eventually { fixture.batches.last == [3] }
     await fixture.workers.stop()
   }
 
@@ -161,11 +165,13 @@ import Testing
     fixture.queue.add(urgent)
     fixture.start(other)
     await eventually { urgent.backlog.progress.running }
-    other.backlog.add([2])
+    other.backlog.add([2, 3, 4])
     await eventually {
-      fixture.clock.advance(by: .milliseconds(50))
-      return fixture.batches == [[2]]
+      if !fixture.workers.statuses[0].isBusy { fixture.clock.advance(by: .milliseconds(50)) }
+      return !fixture.batches.isEmpty
     }
+    // The clock stands still, so its turn does not end.
+    await eventually { fixture.batches == [[2], [3], [4]] }
     #expect(fixture.seconds[0] >= 1)
     await fixture.workers.stop()
   }

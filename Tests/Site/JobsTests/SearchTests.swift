@@ -78,9 +78,10 @@ import Testing
   @Test func otherDaemonsCanCountTheWork() async {
     fixture.runsJobs.withLock { $0 = false }
     let job = job(.siteCountedByAll)
+    job.backlog.add([1])
     fixture.start(job)
     await fixture.advance { fixture.second > 10 }
-    #expect(job.backlog.progress.waiting == 5 && fixture.batches.isEmpty)
+    #expect(job.backlog.progress.waiting == 4 && fixture.batches == [[1]])
     await fixture.workers.stop()
   }
 
@@ -95,16 +96,43 @@ import Testing
     await fixture.workers.stop()
   }
 
-  @Test func aDroppedItemIsFoundAgainAlthoughTheVersionStays() async {
+  @Test(arguments: [false, true])
+  func anItemThatIsLeftIsFoundAgainAlthoughTheVersionStays(isSkipped: Bool) async {
     let search = JobSearch(
       scope: .daemon, pauses: .every(.hours(1)), version: { [1] }, page: { _ in JobPage([7]) })
     fixture.start(
       Job("job", retries: JobRetries(attempts: 1), search: search) { batch in
         fixture.note(batch.items)
-        if fixture.batches.count == 1 { throw Failure() }
+        guard fixture.batches.count == 1 else { return }
+        if isSkipped { batch.skip(7) } else { throw Failure() }
       })
     await fixture.advance { fixture.second > 36_000 }
     #expect(fixture.batches == [[7], [7]])
+    await fixture.workers.stop()
+  }
+
+  @Test func aSearchThatKnowsMoreThanItReturnsIsRepeatedAtOnce() async {
+    let search = JobSearch<Int>(scope: .daemon, pauses: .never) { _ in
+      let open = archive.open.withLock { $0 }
+      return JobPage(Array(open.prefix(2)), remaining: open.count - 2)
+    }
+    let job = Job("job", search: search) { archive.finish($0.items) }
+    fixture.start(job)
+    await eventually { job.backlog.progress == JobStatus(done: 5) }
+    await fixture.workers.stop()
+  }
+
+  @Test func aRequirementThatFailsIsNotAskedAgainBeforeItsPause() async {
+    let queue = JobQueue(logger: fixture.log.logger, requirement: { throw Failure() })
+    let job = job(.daemon)
+    job.backlog.searchSoon()
+    queue.add(job)
+    queue.start(on: fixture.workers)
+    await eventually {
+      fixture.workers.statuses[0].steps > 0 && !fixture.workers.statuses[0].isBusy
+    }
+    await fixture.advance { fixture.second > 10 }
+    #expect(fixture.workers.statuses[0].steps < 100)
     await fixture.workers.stop()
   }
 

@@ -11,23 +11,29 @@ extension Owner {
   /// How long after the site's last commit its rows count as changing. It covers the longest pause
   /// between two searches, and a difference between the clocks of owner and masters.
   private static let changingFor = Duration.hours(2)
+  /// The refusals that concern the masters as a whole.
+  private static let outages: [Reason?] = [
+    .levelTooLow, .mastersUnreachable, .notLeader, .leadershipChanges, .superseded, .outcomeUnknown,
+    .logFull, .logFailed, .journalBehind,
+  ]
 
   /// Returns an empty queue whose jobs wait while the masters are unreachable, and while the
   /// cluster is below the level of this version.
   package func makeQueue() -> JobQueue {
     JobQueue(
       logger: logger, requirement: { [rows] in try await rows.requireLevel(.background()) },
-      isOutage: { [self] in isOutage($0) })
+      isOutage: { [self] in await isOutage($0) })
   }
 
   /// Whether an error says nothing about the work that has met it, because no job can succeed now.
-  package func isOutage(_ error: any Error) -> Bool {
+  package func isOutage(_ error: any Error) async -> Bool {
     guard let error = error as? RPCError else { return false }
-    switch error.code {
-    case .unavailable: return error.reason != .notEnoughShadows
-    case .deadlineExceeded: return link.outage != nil
-    default: return error.reason == .levelTooLow
-    }
+    if Self.outages.contains(error.reason) { return true }
+    guard [.unavailable, .deadlineExceeded].contains(error.code) else { return false }
+    // Such an error can concern one object. The link declares an outage only after seconds.
+    if link.outage != nil { return true }
+    let options = CallOptions(timeout: .seconds(5))
+    return (try? await master.unary(MasterCloudMethods.listMasters, Empty(), options)) == nil
   }
 
   /// Waits up to 5 s for a pause between uploads. So uploads without pauses slow the background
