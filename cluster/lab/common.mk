@@ -3,9 +3,8 @@ MAKEFLAGS += --no-print-directory
 
 # Debug builds of 'make demo' and 'make test'. Without debug information, and with one process for
 # each module, they take half the time. BUILD_OPTIONS= gives the build of plain 'swift build'.
-BUILD_OPTIONS ?= -debug-info-format none --disable-index-store \
-  $(addprefix -Xswiftc ,-wmo -num-threads 2 \
-  -disable-batch-mode -no-emit-module-separately-wmo -use-ld=lld) \
+BUILD_OPTIONS ?= -debug-info-format none $(addprefix -Xswiftc ,-wmo -num-threads 2 \
+  -disable-batch-mode -no-emit-module-separately-wmo -index-ignore-system-modules -use-ld=lld) \
   $(addprefix -Xcxx ,$(PRECOMPILED_HEADERS))
 # Clang keeps the module up to date. With the system's module maps it would make more modules.
 PRECOMPILED_HEADERS = -fmodules -fno-implicit-module-maps -fmodules-cache-path=.build/precompiled \

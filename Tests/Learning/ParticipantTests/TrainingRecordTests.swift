@@ -71,7 +71,7 @@ import Testing
     let owner = try SiteOwner()
     let error = await rpcError {
       try await owner.link().ask(
-        about: .record(TrainingRecord(campaign: name)), timeout: .seconds(300))
+        ImageOwnerMethods.recordTraining, TrainingRecord(campaign: name), seconds: 300)
     }
     #expect(error?.code == .invalidArgument)
     await owner.stop()
