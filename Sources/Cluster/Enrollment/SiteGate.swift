@@ -9,7 +9,7 @@ public struct SiteGate: ServerInterceptor {
   public func begins(_ context: CallContext) throws(RPCError) {
     // Status and audit must work during an upgrade.
     if context.callerSiteVersion != ConnectionLimits.presentSiteVersion,
-      !PermissionTable.cluster.methods.contains(context.method)
+      !PermissionTable.cluster.methods.contains(context.method), !Self.isStatus(context.method)
     {
       throw RPCError(
         .otherVersion, "\(daemon.node) has another version than this program; upgrade both")
@@ -19,6 +19,10 @@ public struct SiteGate: ServerInterceptor {
       .otherSite,
       "\(daemon.node) serves the site '\(daemon.site)',"
         + " and \(caller.name) belongs to '\(caller.site)'")
+  }
+
+  private static func isStatus(_ method: String) -> Bool {
+    ["/OwnerStatus", "/UserStatus", "/GatewayStatus"].contains(where: method.hasSuffix)
   }
 
   public func ended(_ context: CallContext, _ record: CallRecord) {}

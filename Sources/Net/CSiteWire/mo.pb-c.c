@@ -7018,7 +7018,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__pooled_sums__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pooled_sums__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[10] =
 {
   {
     "pictures",
@@ -7117,18 +7117,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "is_recorded",
-    14,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__HeadAnswer, is_recorded),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "held",
     40,
     PROTOBUF_C_LABEL_NONE,
@@ -7154,9 +7142,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptor
   },
 };
 static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
-  10,   /* field[10] = all_pictures */
-  9,   /* field[9] = held */
-  8,   /* field[8] = is_recorded */
+  9,   /* field[9] = all_pictures */
+  8,   /* field[8] = held */
   7,   /* field[7] = margin */
   3,   /* field[3] = obstacle */
   0,   /* field[0] = pictures */
@@ -7166,12 +7153,11 @@ static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
   1,   /* field[1] = unlabelled */
   2,   /* field[2] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__head_answer__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__head_answer__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 14, 8 },
-  { 40, 9 },
-  { 0, 11 }
+  { 40, 8 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
 {
@@ -7181,14 +7167,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
   "Sfmedir__V1__HeadAnswer",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadAnswer),
-  11,
+  10,
   sfmedir__v1__head_answer__field_descriptors,
   sfmedir__v1__head_answer__field_indices_by_name,
-  3,  sfmedir__v1__head_answer__number_ranges,
+  2,  sfmedir__v1__head_answer__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__head_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__training_answer__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__training_answer__field_descriptors[5] =
 {
   {
     "is_uploading",
@@ -7239,18 +7225,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__training_answer__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "is_recorded",
-    14,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__TrainingAnswer, is_recorded),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "held",
     40,
     PROTOBUF_C_LABEL_REPEATED,
@@ -7267,16 +7241,14 @@ static const unsigned sfmedir__v1__training_answer__field_indices_by_name[] = {
   1,   /* field[1] = excluded */
   2,   /* field[2] = exclusions_version */
   3,   /* field[3] = head */
-  5,   /* field[5] = held */
-  4,   /* field[4] = is_recorded */
+  4,   /* field[4] = held */
   0,   /* field[0] = is_uploading */
 };
-static const ProtobufCIntRange sfmedir__v1__training_answer__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__training_answer__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 14, 4 },
-  { 40, 5 },
-  { 0, 6 }
+  { 40, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
 {
@@ -7286,10 +7258,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
   "Sfmedir__V1__TrainingAnswer",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__TrainingAnswer),
-  6,
+  5,
   sfmedir__v1__training_answer__field_descriptors,
   sfmedir__v1__training_answer__field_indices_by_name,
-  3,  sfmedir__v1__training_answer__number_ranges,
+  2,  sfmedir__v1__training_answer__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__training_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

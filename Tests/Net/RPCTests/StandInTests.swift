@@ -63,23 +63,23 @@ import Testing
 
   @Test func aDaemonAnswersAnotherVersionOnlyAboutItsStatus() async throws {
     let own = try #require(Identity(cluster: "test", role: .imageOwner, node: "mo-1"))
-    let methods = [ImageOwnerMethods.ownerStatus.name, SlaveCloudMethods.slaveStatus.name]
+    let methods = [ImageOwnerMethods.getBucketLag.name, ImageOwnerMethods.ownerStatus.name]
     let daemon = try Harness(
       permissions: PermissionTable(
         Dictionary(uniqueKeysWithValues: methods.map { ($0, [.master]) })),
       interceptors: [SiteGate(own)]
     ) { router in
-      router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }
-      router.unary(SlaveCloudMethods.slaveStatus) { _, _ in SlaveStatusReply(node: "mo-1") }
+      router.unary(ImageOwnerMethods.getBucketLag) { _, _ in BucketLag() }
+      router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply(node: "mo-1") }
     }
     let old = try daemon.channel(limits: ConnectionLimits { $0.siteVersion = 0 })
     let options = CallOptions(timeout: .seconds(3000))
     let error = await #expect(throws: RPCError.self) {
-      try await old.unary(ImageOwnerMethods.ownerStatus, Empty(), options)
+      try await old.unary(ImageOwnerMethods.getBucketLag, Empty(), options)
     }
     #expect(error?.reason == .otherVersion)
-    #expect(try await name(behind: old) == "mo-1")
-    _ = try await daemon.channel().unary(ImageOwnerMethods.ownerStatus, Empty(), options)
+    #expect(try await old.unary(ImageOwnerMethods.ownerStatus, Empty(), options).node == "mo-1")
+    _ = try await daemon.channel().unary(ImageOwnerMethods.getBucketLag, Empty(), options)
   }
 
   @Test func callsMoveToTheNextServerAndTheLastErrorNamesAll() async throws {

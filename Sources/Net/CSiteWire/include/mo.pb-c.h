@@ -716,6 +716,9 @@ struct  Sfmedir__V1__CheckInstancesRequest
    * The study of the instances, or empty.
    */
   char *study_uid;
+  /*
+   * Their series in that study, or empty.
+   */
   char *series_uid;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT \
@@ -803,8 +806,14 @@ struct  Sfmedir__V1__SpoolAnswer
 struct  Sfmedir__V1__CheckInstancesReply
 {
   ProtobufCMessage base;
+  /*
+   * The state for each UID, in order.
+   */
   size_t n_instances;
   Sfmedir__V1__InstanceState **instances;
+  /*
+   * Whether a person has removed the named study or series as a whole.
+   */
   protobuf_c_boolean removed;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
@@ -1216,6 +1225,9 @@ struct  Sfmedir__V1__RemoveRequest
    * The id for undo, or empty (LabelRequest.command).
    */
   ProtobufCBinaryData command;
+  /*
+   * The subjects to remove; at most 1000.
+   */
   size_t n_targets;
   Sfmedir__V1__SubjectTarget **targets;
 };
@@ -1383,6 +1395,9 @@ struct  Sfmedir__V1__GetPatientsRequest
 struct  Sfmedir__V1__ChangePatientsRequest
 {
   ProtobufCMessage base;
+  /*
+   * The id for undo, or empty (LabelRequest.command).
+   */
   ProtobufCBinaryData command;
   /*
    * At most 1000 patients or studies.
@@ -1800,6 +1815,9 @@ struct  Sfmedir__V1__ListEntriesReply
   ProtobufCMessage base;
   size_t n_files;
   Sfmedir__V1__FileEntry **files;
+  /*
+   * Whether further files follow this page.
+   */
   protobuf_c_boolean more;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT \
@@ -2278,17 +2296,13 @@ struct  Sfmedir__V1__HeadAnswer
    */
   uint64_t held;
   /*
-   * Whether the masters have a record of the pictures in the moments.
-   */
-  protobuf_c_boolean is_recorded;
-  /*
    * For a head of findings: the number of pictures, because each has any number of classes.
    */
   uint32_t all_pictures;
 };
 #define SFMEDIR__V1__HEAD_ANSWER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_answer__descriptor) \
-    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0 }
+    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -2316,14 +2330,10 @@ struct  Sfmedir__V1__TrainingAnswer
    */
   size_t n_held;
   protobuf_c_boolean *held;
-  /*
-   * Whether the masters have the TrainingRecord.
-   */
-  protobuf_c_boolean is_recorded;
 };
 #define SFMEDIR__V1__TRAINING_ANSWER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__training_answer__descriptor) \
-    , 0, 0,NULL, {0,NULL}, NULL, 0,NULL, 0 }
+    , 0, 0,NULL, {0,NULL}, NULL, 0,NULL }
 
 
 /* Sfmedir__V1__DicomAttributes methods */

@@ -541,6 +541,9 @@ struct  Sfmedir__V1__ListSeriesRequest
    * Whether the first page of a search by words also has the series that are listed apart.
    */
   protobuf_c_boolean with_apart;
+  /*
+   * Whether a short list also has `studies`.
+   */
   protobuf_c_boolean with_studies;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
@@ -738,10 +741,13 @@ struct  Sfmedir__V1__ListSeriesReply
 {
   ProtobufCMessage base;
   /*
-   * The cursor of the next page, if the limit has cut the list. Only in the last message.
+   * The series, the latest studies first.
    */
   size_t n_items;
   Sfmedir__V1__ListedItem **items;
+  /*
+   * The cursor of the next page, if the limit has cut the list. Only in the last message.
+   */
   ProtobufCBinaryData next_cursor;
   /*
    * The answer to `with_counts`; only in the last message.

@@ -2167,7 +2167,6 @@ public struct HeadAnswer: WireMessage, Equatable {
   public var precision: UInt64 = 0
   public var precisionWithout: UInt64 = 0
   public var margin: UInt64 = 0
-  public var isRecorded: Bool = false
   public var held: UInt64 = 0
   public var allPictures: UInt32 = 0
 
@@ -2175,7 +2174,7 @@ public struct HeadAnswer: WireMessage, Equatable {
   public init(
     pictures: [UInt32] = [], unlabelled: UInt64 = 0, withheld: UInt64 = 0, obstacle: String = "",
     queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0, margin: UInt64 = 0,
-    isRecorded: Bool = false, held: UInt64 = 0, allPictures: UInt32 = 0
+    held: UInt64 = 0, allPictures: UInt32 = 0
   ) {
     self.pictures = pictures
     self.unlabelled = unlabelled
@@ -2185,7 +2184,6 @@ public struct HeadAnswer: WireMessage, Equatable {
     self.precision = precision
     self.precisionWithout = precisionWithout
     self.margin = margin
-    self.isRecorded = isRecorded
     self.held = held
     self.allPictures = allPictures
   }
@@ -2200,7 +2198,6 @@ public struct HeadAnswer: WireMessage, Equatable {
     try a.copy(&precision, &c.precision)
     try a.copy(&precisionWithout, &c.precision_without)
     try a.copy(&margin, &c.margin)
-    try a.copy(&isRecorded, &c.is_recorded)
     try a.copy(&held, &c.held)
     try a.copy(&allPictures, &c.all_pictures)
   }
@@ -2211,19 +2208,17 @@ public struct TrainingAnswer: WireMessage, Equatable {
   public var excluded: [Bool] = []
   public var exclusionsVersion: [UInt8] = []
   public var head: HeadAnswer?
-  public var isRecorded: Bool = false
   public var held: [Bool] = []
 
   public init() {}
   public init(
     isUploading: Bool = false, excluded: [Bool] = [], exclusionsVersion: [UInt8] = [],
-    head: HeadAnswer? = nil, isRecorded: Bool = false, held: [Bool] = []
+    head: HeadAnswer? = nil, held: [Bool] = []
   ) {
     self.isUploading = isUploading
     self.excluded = excluded
     self.exclusionsVersion = exclusionsVersion
     self.head = head
-    self.isRecorded = isRecorded
     self.held = held
   }
 
@@ -2233,7 +2228,6 @@ public struct TrainingAnswer: WireMessage, Equatable {
     try a.copy(&excluded, &c.excluded, &c.n_excluded)
     try a.copy(&exclusionsVersion, &c.exclusions_version)
     try a.copy(&head, &c.head)
-    try a.copy(&isRecorded, &c.is_recorded)
     try a.copy(&held, &c.held, &c.n_held)
   }
 }
