@@ -235,7 +235,7 @@ package actor CatalogueIndex {
     entry.flags.insert(.searchable)
     if view.record.coding.model != coding.model { entry.flags.insert(.toRecode) }
     if encoders.awaitsEmbeddings(view, isOwn: object.isOwn) { entry.flags.insert(.toEmbed) }
-    for picture in pictures.entries where picture.embedding != nil && !view.isWithheld {
+    for picture in pictures.entries where picture.embedding != nil && view.teachesHeads {
       labels[picture.file] = object.layout.id(of: UInt32(picture.file)).map {
         object.labels(of: $0)
       }

@@ -147,6 +147,11 @@ package struct Condition: Sendable {
 
   package func narrowed(toSite site: String) -> Condition { narrowed(toAny: [Facet(.site, site)]) }
 
+  /// A copy of this condition that admits no series of a withheld patient.
+  package var withoutWithheld: Condition {
+    groups.contains([Facet(.consented)]) ? self : narrowed(toAny: [Facet(.consented)])
+  }
+
   /// Returns a condition that also requires a series to have this label.
   package func narrowed(to label: Label) -> Condition { narrowed(toAny: [Facet(label)]) }
 

@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import SQLite
+import SiteRules
 
 /// Tracks changes of the labels from which heads are fitted. Only files count that have an
 /// embedding and are not withheld, for example because of an objection. For each label key, the SQL
@@ -127,5 +128,12 @@ struct FileClasses: Equatable {
       $0.append(bigEndian: $1.key)
       $0.append(bigEndian: $1.value)
     }
+  }
+}
+
+extension CaseView {
+  /// Whether the gate lets the site's own heads learn from this object.
+  var teachesHeads: Bool {
+    (try? Gate.decide(Gate.Case(summary.common, isWithheld: isWithheld), for: .site).get()) != nil
   }
 }

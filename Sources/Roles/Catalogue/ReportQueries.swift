@@ -138,6 +138,6 @@ extension Condition {
   }
 
   fileprivate var withOpenReports: Condition {
-    narrowed(toAny: [Facet(.labelKey, Label.report)]).narrowed(toAny: [Facet(.consented)])
+    narrowed(toAny: [Facet(.labelKey, Label.report)]).withoutWithheld
   }
 }

@@ -15,10 +15,7 @@ extension CatalogueIndex {
   }
 
   /// Returns what no search compares of the series that meet a condition.
-  ///
-  /// - Parameter withWithheld: whether the caller may learn about withheld patients.
-  package func notCompared(meeting given: Condition, withWithheld: Bool) throws -> NotCompared {
-    let condition = withWithheld ? given : given.narrowed(toAny: [Facet(.consented)])
+  package func notCompared(meeting condition: Condition) throws -> NotCompared {
     let engine = try committed().engine
     func count(_ kind: Facet.Kind, atMost limit: Int) throws -> UInt64 {
       guard let dates = SeriesPosition.all(meeting: condition, after: 0) else { return 0 }

@@ -9,6 +9,7 @@ package final class FeatureHost: Sendable {
   let core: UserCore
   package let features: [any UserFeature]
   let jobs: JobQueue
+  private let indexBacklog = JobBacklog<Never>()
 
   /// The shortest time between two updates of the index that the feed causes.
   private static let indexPause = Duration.seconds(1)
@@ -16,7 +17,14 @@ package final class FeatureHost: Sendable {
   package init(_ core: UserCore, features: [any UserFeature]) {
     self.core = core
     self.features = features
-    jobs = JobQueue(logger: core.resources.logger)
+    jobs = JobQueue(
+      logger: core.resources.logger,
+      isOutage: { [link = core.resources.link] error in
+        guard let error = error as? RPCError, error.reason != .indexDatabaseFailed else {
+          return false
+        }
+        return error.reason == .mastersUnreachable || link.outage != nil && error.concernsAllFiles
+      })
     addOwnJobs()
     for feature in features { feature.addJobs(to: jobs, at: core.site) }
   }
@@ -49,6 +57,20 @@ package final class FeatureHost: Sendable {
     resources.damage.start(on: workers)
     resources.models.encoders.watch(on: workers)
     jobs.start(on: workers)
+    wakeIndexAfterChanges(on: workers)
+  }
+
+  /// Lets a change wake the index at once, and the changes of the next moment together after it.
+  private func wakeIndexAfterChanges(on workers: Workers) {
+    let news = Wakeup()
+    core.resources.feed.changes.observe { _ in news.signal() }
+    let rarely = Duration.hours(24)
+    workers.start(Worker("changes", every: rarely, after: rarely, wakeOn: news, isLight: true)) {
+      [indexBacklog] in
+      indexBacklog.searchSoon()
+      try await workers.clock.sleep(for: Self.indexPause)
+      return .idle
+    }
   }
 
   /// Sends the reads that the masters' audit lacks so far.
@@ -88,9 +110,7 @@ package final class FeatureHost: Sendable {
   /// runs, because new keys and other daemons change an index too.
   private func indexJob() -> Job<Never> {
     let core = core
-    let nextUpdate = Locked(Instant.now)
-    return Job("index", every: .seconds(5)) {
-      nextUpdate.withLock { $0 = .now + Self.indexPause }
+    return Job("index", backlog: indexBacklog, every: .seconds(5)) {
       core.originals.removeExpired()
       let snapshot = try await core.originals.followMasters()
       await core.pseudonymised.follow()
@@ -98,7 +118,6 @@ package final class FeatureHost: Sendable {
       try await core.raiseAlarms()
       return JobStep(waiting: snapshot.isComplete ? 0 : snapshot.missingFiles)
     }
-    .searching(after: core.resources.feed.changes) { _ in nextUpdate.withLock { $0 <= .now } }
     .searching(after: core.originals.cache.dueReviews)
   }
 }

@@ -116,14 +116,14 @@ struct DatasetSelection: Sendable {
       let condition = ids.isEmpty ? whole : try await caller.index.narrowed(whole, to: named)
       var unseen = Set(named.map(\.bytes))
       var position: Int64 = 0
-      while case let page = try await caller.index.series(
-        meeting: condition, after: position, limit: CatalogueView.pageRows), let last = page.last
+      while case let page = try await release.select(condition, in: caller.index, after: position),
+        let last = page.last
       {
-        for central in page.compactMap(\.entry.central) {
-          unseen.subtract([central.patientID, central.studyID, central.seriesID])
-          if central.site != caller.access.site {
-            foreign.insert(central.seriesID)
-          } else if let series = SeriesID(central.seriesID), let file = FileID(central.fileID) {
+        for one in page {
+          unseen.subtract([one.patient, one.study, one.series])
+          if !one.isOwn {
+            foreign.insert(one.series)
+          } else if let series = SeriesID(one.series), let file = FileID(one.central) {
             found[series] = file
           } else {
             gaps[.damaged, default: 0] += 1

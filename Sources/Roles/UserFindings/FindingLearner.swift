@@ -55,7 +55,7 @@ struct FindingLearner {
         let page = Array(series[first...].prefix(Self.pageRows))
         try Task.checkCancellation()
         try await learned.read(page, for: numbers, in: index)
-        let pictures = try await index.learnedPictures(ofSeries: page.map(\.mark.number))
+        let pictures = try await index.learnedPictures(of: page)
         for (one, entries) in zip(page, pictures) {
           for entry in entries {
             guard let embedding = entry.embedding else { continue }

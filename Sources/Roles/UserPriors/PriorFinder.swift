@@ -127,7 +127,7 @@ final class PriorFinder {
       rows += page
       if page.count < CatalogueView.pageRows { break }
     }
-    return rows.filter { $0.entry.central.map(view.access.admits) == true }
+    return rows
   }
 
   private func row(of id: SeriesID) async throws -> SeriesRow? {
@@ -149,7 +149,7 @@ final class PriorFinder {
     var found: [SeriesPictures.Picture] = []
     var normals: Set<[Double]> = []
     try await view.forEachObject(ofSeries: [number]) { [index = view.index] in
-      try await index.pictures(of: $0.id)
+      try await index.pictures(of: $0)
     } _: { object, entries in
       let levels = object.sliceLevels
       for case let level? in levels { normals.insert(level.normal) }

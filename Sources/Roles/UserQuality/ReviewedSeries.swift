@@ -37,7 +37,7 @@ extension QualityReview {
       var defects: [String: Int] = [:]
       var pictures: [Picture] = []
       try await view.forEachObject(ofSeries: [number]) { [index = view.index] in
-        try await index.pictures(of: $0.id)
+        try await index.pictures(of: $0)
       } _: { object, found in
         let defect = object.common.metadata?.defect ?? object.common.problem
         if !defect.isEmpty { defects[defect, default: 0] += object.visibleFiles }

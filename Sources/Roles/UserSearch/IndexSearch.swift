@@ -78,7 +78,8 @@ struct IndexSearch: CandidateSearch {
     }
     let nearest = try await candidates(header.unit.first(count, of: refined + result.matches))
     // `CaseChoice` recognises the query's patient by a copy, so no other picture may replace that.
-    let copies = try await candidates(header.otherPatients ? result.matches.filter(\.isCopy) : [])
+    ranking.copies = header.otherPatients ? result.matches.filter(\.isCopy) : []
+    let copies = try await candidates(ranking.copies)
     var seen = examples.units
     ranking.candidates = (copies + first + nearest).filter {
       seen.insert($0.match.map(header.unit.name) ?? 0).inserted
@@ -139,7 +140,7 @@ struct IndexSearch: CandidateSearch {
   ) async throws
     -> Search
   {
-    var pictures = try await view.index.pictures(meeting: condition)
+    var pictures = try await view.index.unadmittedPictures(meeting: condition)
     if let series { pictures.scope.narrow(to: series) }
     if header.unit == .series {
       pictures.scope.omittedSeries = own?.place.series

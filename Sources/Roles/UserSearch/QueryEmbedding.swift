@@ -119,7 +119,7 @@ struct EncoderChoice {
     guard possible.count > 1 else { return possible }
     let count = Int(header.count) + Self.spareCases + header.exampleCount
     let narrowed = try await view.narrowed(condition, to: header.filter?.ids ?? [])
-    let search = try await view.index.pictures(meeting: narrowed)
+    let search = try await view.index.unadmittedPictures(meeting: narrowed)
       .search(for: query.analysed.views, nil, count: count, of: header.unit)
     let found = try await compute { search.encodersOfNearest(count, oneFor: header.unit) }
       .filter(possible.contains)
@@ -138,6 +138,7 @@ struct EncoderChoice {
       }
     }
     var all = rankings[0]
+    all.copies = rankings.flatMap(\.copies)
     var seen: Set<UInt64> = []
     all.candidates = placed.sorted { $0.key < $1.key }.map(\.1).filter {
       seen.insert($0.match.map(header.unit.name) ?? 0).inserted

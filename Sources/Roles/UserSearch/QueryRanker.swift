@@ -25,7 +25,7 @@ struct QueryRanker {
     var ranking = Ranking()
     ranking.summary.remarks = analysed.remarks
     var filter = header.filter ?? SeriesFilter()
-    // A condition that nearly all series meet is slow, so CaseChoice applies this one.
+    // The purpose of the access decides about withheld patients.
     filter.consented = false
     let kind = query.ownKind(for: header)
     filter.modalities += kind.modalities

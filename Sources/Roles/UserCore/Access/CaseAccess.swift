@@ -70,30 +70,13 @@ package struct CaseAccess: Sendable {
 
   // MARK: The gate
 
-  /// Asks the gate about an entry of the catalogue. The permit names no file, so it opens none.
-  func decide(_ entry: FileEntry) -> Result<Permit, Gate.Refusal> {
-    decide(entry.metadata, id: nil, isWithheld: entry.withheld && !(listsHeld && entry.isHeld))
+  var scope: CaseScope {
+    CaseScope(
+      visibility: visibility, site: site, listsHeld: listsHeld, offlineSince: session.indexTime)
   }
 
-  /// The pseudonymised store has asked the gate when it opened the record, and has marked what was
-  /// refused as withheld. So only that mark is left to decide about, as long as no pixels are read.
-  private func decide(_ files: FileMetadata?, id: FileID?, isWithheld: Bool) -> Result<
-    Permit, Gate.Refusal
-  > {
-    var known = Gate.Case(files, isWithheld: isWithheld)
-    known.file = id
-    return Gate.decide(known, for: purpose == .research ? .browsing : purpose)
-  }
-
-  /// Returns the permit for an entry of the catalogue, or nil if the call may not see it.
-  func permit(for entry: FileEntry) -> Permit? {
-    guard entry.site == site || !visibility.isConfinedToSite && !isOffline,
-      purpose != .research || entry.problem.isEmpty
-    else { return nil }
-    return try? decide(entry).get()
-  }
-
-  package func admits(_ entry: FileEntry) -> Bool { permit(for: entry) != nil }
+  /// Returns whether the call may see an entry of the catalogue.
+  package func admits(_ entry: FileEntry) -> Bool { scope.admits(entry) }
 
   /// Returns the permit for a file of a fetched record, or nil if the call may not see it.
   func permit(for file: ObjectFile, in view: CaseView) async throws -> Permit? {
@@ -116,7 +99,7 @@ package struct CaseAccess: Sendable {
     }
     let ids = files.map { FileID($0.fileID) }
     guard purpose == .research, !isWithheld else {
-      return ids.map { decide(view.summary.common, id: $0, isWithheld: isWithheld) }
+      return ids.map { scope.decide(view.summary.common, id: $0, isWithheld: isWithheld) }
     }
     let pixels = try await resources.pixelChecks.findings(in: view, context)
     return ids.map {

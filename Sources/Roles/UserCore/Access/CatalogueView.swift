@@ -221,7 +221,11 @@ package struct CatalogueView: Sendable {
     let condition = try await index.narrowed(Condition(SeriesFilter()), to: [subject])
     var position: Int64 = 0
     while true {
-      let rows = try await series(meeting: condition, after: position, limit: Self.pageRows)
+      // A subject has few series, and the test of each costs less than the gate's condition.
+      let rows = try await withCentralFiles(
+        index.whole.series(
+          meeting: access.scope.narrowed(withRefused: condition), after: position,
+          limit: Self.pageRows))
       for row in rows where row.entry.central.map(access.admits) == true {
         try await take(row.entry, row.number)
       }

@@ -31,6 +31,16 @@ package struct SeriesRelease: Sendable {
     fileprivate let number: UInt32
   }
 
+  /// The ids of a series that a condition selects. The gate may still refuse it.
+  package struct Selected: Sendable {
+    package let position: Int64
+    package let isOwn: Bool
+    package let patient: [UInt8]
+    package let study: [UInt8]
+    package let series: [UInt8]
+    package let central: [UInt8]
+  }
+
   /// Why a series is not given out.
   package enum Refusal: Error {
     /// It was removed or replaced since its selection.
@@ -54,6 +64,7 @@ package struct SeriesRelease: Sendable {
   /// The original cases without withheld patients.
   private let view: CatalogueView
   private let isPseudonymised: Bool
+  private let caller: CaseAccess
 
   /// Waits for the current index. Throws in an outage, and if the caller may not have that form.
   package init(pseudonymised: Bool, for caller: CaseAccess) async throws {
@@ -61,6 +72,7 @@ package struct SeriesRelease: Sendable {
       throw RPCError(.permissionDenied, "original series need the role reader")
     }
     isPseudonymised = pseudonymised
+    self.caller = caller
     view = try await CatalogueView(
       current: CaseAccess(
         Visibility(ofDaemonFor: .browsing), AccessTerms(), caller.context, in: caller.core))
@@ -71,10 +83,28 @@ package struct SeriesRelease: Sendable {
 
   // MARK: Now
 
+  /// Returns a page of the series that meet a condition in the caller's own index. It has those
+  /// that ``series(with:)`` refuses too, so that they can be counted.
+  package func select(_ condition: Condition, in own: VisibleIndex, after position: Int64)
+    async throws -> [Selected]
+  {
+    try caller.requireFiles(for: "whole series")
+    return try await own.whole.series(
+      meeting: caller.scope.narrowed(withRefused: condition), after: position,
+      limit: CatalogueView.pageRows
+    ).map { row in
+      let central = row.entry.central ?? FileEntry()
+      return Selected(
+        position: row.position, isOwn: central.site == caller.site, patient: central.patientID,
+        study: central.studyID, series: central.seriesID, central: central.fileID)
+    }
+  }
+
   /// Asks the gate about all files of the series that has this file.
   package func series(with file: FileID) async throws -> Result<Series, Refusal> {
+    try caller.requireFiles(for: "whole series")
     guard let known = try await view.index.whole.files([file])[0],
-      let slice = try await view.index.slices(of: [known])[0], case let central = known.entry,
+      let slice = try await view.index.whole.slices(of: [known])[0], case let central = known.entry,
       central.site == view.access.site, let patient = PatientID(central.patientID)
     else { return .failure(.changed) }
     guard central.problem.isEmpty else { return .failure(.damaged) }
@@ -115,10 +145,11 @@ package struct SeriesRelease: Sendable {
     try await pictures(numbered: series.number)
   }
 
-  /// Returns the descriptors and embeddings of a series, or none if it is gone or withheld.
+  /// Returns the descriptors and embeddings of an own series, or none if it is gone or withheld.
   package func pictures(ofSeries id: [UInt8]) async throws -> [DescriptorSet.Entry] {
+    try caller.requireFiles(for: "embeddings")
     let condition = try await view.index.narrowed(
-      Condition(SeriesFilter(consented: true)), to: [Subject(id)].compactMap { $0 })
+      Condition(SeriesFilter(), site: caller.site), to: [Subject(id)].compactMap { $0 })
     guard let row = try await view.index.series(meeting: condition, limit: 1).first else {
       return []
     }
@@ -128,7 +159,7 @@ package struct SeriesRelease: Sendable {
   private func pictures(numbered series: UInt32) async throws -> [DescriptorSet.Entry] {
     var all: [DescriptorSet.Entry] = []
     for object in try await view.index.objects(ofSeries: series) {
-      all += try await view.index.pictures(of: object)
+      all += try await view.index.whole.pictures(of: object)
     }
     return all
   }

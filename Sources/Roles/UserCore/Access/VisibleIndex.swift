@@ -6,8 +6,8 @@ import Similarity
 import SiteMessages
 import Words
 
-/// An index as one access sees it. Each condition is narrowed to the cases in the access's scope,
-/// so a listing, a count or a ranking cannot forget that. `CatalogueIndex` describes the queries.
+/// An index as one access sees it. Its selections, counts and entries have only cases in the
+/// access's scope, so a feature cannot forget the gate. `CatalogueIndex` describes the queries.
 package struct VisibleIndex: Sendable {
   /// Recognises an index later, without keeping it in memory.
   package struct Mark: Sendable {
@@ -17,27 +17,12 @@ package struct VisibleIndex: Sendable {
   }
 
   let whole: CatalogueIndex
-  private let visibility: Visibility
-  private let site: String
-  /// The time of the index once the call goes on without the masters.
-  private let offlineSince: Locked<Timestamp?>
+  private let scope: CaseScope
 
   init(_ whole: CatalogueIndex, _ access: CaseAccess) {
     self.whole = whole
-    visibility = access.visibility
-    site = access.site
-    offlineSince = access.session.indexTime
+    scope = access.scope
   }
-
-  private var isConfinedToSite: Bool {
-    visibility.isConfinedToSite || offlineSince.withLock { $0 != nil }
-  }
-
-  private func confined(_ condition: Condition) -> Condition {
-    isConfinedToSite ? condition.narrowed(toSite: site) : condition
-  }
-
-  private func isInScope(_ entry: FileEntry?) -> Bool { entry?.site == site || !isConfinedToSite }
 
   // MARK: Versions
 
@@ -51,43 +36,46 @@ package struct VisibleIndex: Sendable {
 
   // MARK: Selections
 
-  package func pictures(meeting condition: Condition) async throws -> SearchedPictures {
-    try await whole.pictures(meeting: confined(condition))
+  /// Returns the pictures for a ranking, among which are those of withheld patients: a condition
+  /// that nearly all series meet is slow. A match names no case, and ``objects(_:)`` opens only
+  /// those in the scope.
+  package func unadmittedPictures(meeting condition: Condition) async throws -> SearchedPictures {
+    try await whole.pictures(meeting: scope.narrowed(withRefused: condition))
   }
 
   package func series(meeting condition: Condition, after position: Int64 = 0, limit: Int)
     async throws -> [SeriesRow]
   {
-    try await whole.series(meeting: confined(condition), after: position, limit: limit)
+    try await whole.series(meeting: scope.narrowed(condition), after: position, limit: limit)
   }
 
   package func page(meeting condition: Condition, after last: ListKey?, limit: Int) async throws
     -> SeriesPage
   {
-    try await whole.page(meeting: confined(condition), after: last, limit: limit)
+    try await whole.page(meeting: scope.narrowed(condition), after: last, limit: limit)
   }
 
   package func numbers(meeting condition: Condition) async throws -> SeriesSet {
-    try await whole.numbers(meeting: confined(condition))
+    try await whole.numbers(meeting: scope.narrowed(condition))
   }
 
   package func counts(meeting condition: Condition) async throws -> FilterCounts {
-    try await whole.counts(meeting: confined(condition))
+    try await whole.counts(meeting: scope.narrowed(condition))
   }
 
   package func coverage(of filter: SeriesFilter?, _ condition: Condition) async throws
     -> AttributeCoverage?
   {
-    try await whole.coverage(of: filter, confined(condition))
+    try await whole.coverage(of: filter, scope.narrowed(condition))
   }
 
   package func notCompared(meeting condition: Condition) async throws -> NotCompared {
     try await whole.notCompared(
-      meeting: confined(condition), withWithheld: visibility.purpose == .care)
+      meeting: scope.narrowed(condition))
   }
 
   package func meaningQuery(for condition: Condition) async throws -> MeaningQuery? {
-    try await whole.meaningQuery(for: confined(condition))
+    try await whole.meaningQuery(for: scope.narrowed(condition))
   }
 
   package func narrowed(_ condition: Condition, to subjects: [Subject]) async throws -> Condition {
@@ -97,7 +85,7 @@ package struct VisibleIndex: Sendable {
   // MARK: Parts of selected series
 
   package func objects(_ ids: [ObjectID]) async throws -> [CatalogueObject?] {
-    try await whole.objects(ids).map { isInScope($0?.common) ? $0 : nil }
+    try await whole.objects(ids).map { $0.flatMap { scope.admits($0.common) ? $0 : nil } }
   }
 
   package func objects(ofSeries number: UInt32) async throws -> [ObjectID] {
@@ -105,24 +93,33 @@ package struct VisibleIndex: Sendable {
   }
 
   package func pictures(of id: ObjectID) async throws -> [DescriptorSet.Entry] {
-    try await whole.pictures(of: id)
+    try await objects([id])[0] == nil ? [] : whole.pictures(of: id)
+  }
+
+  package func pictures(of object: CatalogueObject) async throws -> [DescriptorSet.Entry] {
+    scope.admits(object.common) ? try await whole.pictures(of: object.id) : []
   }
 
   package func slices(of files: [CatalogueFile], quoting text: String = "") async throws
     -> [CatalogueSlice?]
   {
-    try await whole.slices(of: files, quoting: text)
+    try await zip(files, whole.slices(of: files, quoting: text)).map {
+      scope.admits($0.entry) ? $1 : nil
+    }
   }
 
   package func findings(inSeries numbers: [UInt32]) async throws -> [[MarkedFinding]] {
-    try await whole.findings(inSeries: numbers)
+    try await whole.findings(inSeries: numbers).map { $0.filter { scope.admits($0.file.entry) } }
   }
 
   package func candidate(_ number: UInt32, for condition: Condition) async throws -> (
     row: SeriesRow, affirmations: [Affirmation]
   )? {
-    try await whole.candidate(number, for: condition)
+    let found = try await whole.candidate(number, for: condition)
+    return found?.row.entry.central.map(scope.admits) == true ? found : nil
   }
+
+  // MARK: Cases from which the gate lets the daemon learn
 
   package func findingCases(_ numbers: [UInt32]) async throws -> [UInt32: FindingCase] {
     try await whole.findingCases(numbers)
@@ -136,11 +133,9 @@ package struct VisibleIndex: Sendable {
     try await whole.affirmations(inReports: name)
   }
 
-  package func learnedPictures(ofSeries numbers: [UInt32]) async throws -> [[DescriptorSet.Entry]] {
-    try await whole.learnedPictures(ofSeries: numbers)
+  package func learnedPictures(of cases: [FindingCase]) async throws -> [[DescriptorSet.Entry]] {
+    try await whole.learnedPictures(ofSeries: cases.map(\.mark.number))
   }
-
-  // MARK: Cases from which the daemon may learn
 
   package func labelledPictures(of key: String, slot: UInt8) async throws -> (
     stamp: LabelLedger.Stamp, pictures: [LabelledPicture], values: [String]
@@ -186,6 +181,32 @@ extension CaseAccess {
 
   /// Returns the ids that begin with the digits of a request.
   package func complete(_ request: CompletionRequest) async throws -> CompletionReply {
+    let reply = try await completeAmongAll(request)
+    guard visibility.isConfinedToSite, !isOffline else { return reply }
+    for id in reply.ids where try await isOfOtherSite(id) {
+      if reply.ids.count == 1 { return CompletionReply() }
+      // The masters send two ids at most, so an own one among them may not be the only one.
+      throw RPCError(.invalidArgument, "several ids begin with these digits; give more of them")
+    }
+    return reply
+  }
+
+  private func isOfOtherSite(_ id: [UInt8]) async throws -> Bool {
+    guard let subject = Subject(id) else { return false }
+    if case .file(let file) = subject {
+      do {
+        return try await batch([file], withContents: false).files[0].view.get().record.site != site
+      } catch let error as RPCError where error.code == .notFound { return false }
+    }
+    let index = await currentIndex().index.whole
+    let all = try await index.narrowed(Condition(SeriesFilter()), to: [subject])
+    guard try await index.series(meeting: all.narrowed(toSite: site), limit: 1).isEmpty else {
+      return false
+    }
+    return try await !index.series(meeting: all, limit: 1).isEmpty
+  }
+
+  private func completeAmongAll(_ request: CompletionRequest) async throws -> CompletionReply {
     let link = resources.link
     if link.outage == nil {
       do { return try await store.listing.complete(request, context) } catch

@@ -56,15 +56,13 @@ actor ObjectOpener {
       "opening", priority: .background, backlog: backlog, batchSize: Self.batchSize,
       retries: JobRetries(pauses: pauses, raisesAlert: true)
     ) { batch in
-      do {
-        for (id, outage) in try await self.open(batch.items) { batch.fail(id, outage) }
-      } catch {
-        // A failed call says nothing about single objects, so smaller batches would not help.
-        for id in batch.items { batch.fail(id, error) }
-      }
+      let isRetry = batch.failures(of: batch.items[0]) > 0
+      for (id, outage) in try await self.open(batch.items) { batch.fail(id, outage) }
       // The objects of a long upload become due one by one, and should share their calls.
       let status = self.backlog.progress
-      if batch.items.count < Self.batchSize, status.waiting - status.failing > batch.items.count {
+      if !isRetry, batch.items.count < Self.batchSize,
+        status.waiting - status.failing > batch.items.count
+      {
         try await Runtime.clock.sleep(for: .seconds(2))
       }
     }

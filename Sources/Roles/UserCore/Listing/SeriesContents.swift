@@ -29,7 +29,7 @@ struct SeriesContents: Sendable {
       var contents = SeriesContents()
       guard atOnce > 1 else { return contents }
       let central = series.central ?? FileEntry()
-      let isAdmitted = (try? view.access.decide(central).get()) != nil
+      let isAdmitted = (try? view.access.scope.decide(central).get()) != nil
       if request.isAboutFiles {
         if isAdmitted || central.isHeld {
           contents.verdicts = try await view.researchVerdicts(ofSeries: number)

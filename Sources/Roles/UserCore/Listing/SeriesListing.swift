@@ -80,7 +80,8 @@ package struct SeriesListing {
     let subjects = try hooks.subjects ?? CatalogueView.subjects(request.ids)
     func condition(_ access: CaseAccess, of given: SeriesFilter? = nil) throws -> Condition {
       var filter = given ?? request.filter ?? SeriesFilter()
-      filter.consented = access.purpose != .care && !access.listsHeld
+      // The purpose of the access decides about withheld patients.
+      filter.consented = false
       return try access.condition(filter)
     }
     let admitted = try condition(own)
@@ -200,7 +201,7 @@ package struct SeriesListing {
   {
     let central = entry.central ?? FileEntry()
     let permit: Permit
-    do { permit = try view.access.decide(central).get() } catch {
+    do { permit = try view.access.scope.decide(central).get() } catch {
       omitted.insert(number)
       if central.isHeld, isAboutFiles {
         return try await add(pseudonymised: entry, number: number, contents.verdicts)
@@ -314,7 +315,7 @@ package struct SeriesListing {
     var all: [SliceFeatures] = []
     let encoders = view.access.resources.models.encoders.all
     try await view.forEachObject(ofSeries: [number]) { [index] in
-      try await index.pictures(of: $0.id)
+      try await index.pictures(of: $0)
     } _: { object, pictures in
       for picture in pictures where all.count < Self.maximumFeatures {
         guard let file = object.namedFile(UInt32(picture.file)),

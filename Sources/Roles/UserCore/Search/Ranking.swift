@@ -29,6 +29,8 @@ package struct Ranking: Sendable {
   /// The ranked files. There are more than requested, because a file may be deleted before it is
   /// fetched.
   package var candidates: [Candidate] = []
+  /// The matches that are copies of the query, also those that the call may not see.
+  package var copies: [Match] = []
   /// The head that groups the results, and the nearest cases of its plausible values.
   package var head: Head?
   package var groups: [Differential<Candidate>.Group] = []

@@ -41,8 +41,8 @@ extension CaseAccess {
     return (VisibleIndex(index, self), progress?.counts.searchable ?? 0)
   }
 
-  /// Returns the pictures with the nearest codes. A record with at least `idsOnlyFromFiles` files
-  /// comes without its rows.
+  /// Returns the admitted pictures with the nearest codes. A record with at least
+  /// `idsOnlyFromFiles` files comes without its rows.
   package func candidates(_ count: Int, nearestTo codes: [MaskedCode], idsOnlyFromFiles: UInt32)
     async throws -> [Ranking.Candidate]
   {
@@ -51,6 +51,7 @@ extension CaseAccess {
     let toOpen = records.count { $0.record?.rows.isEmpty == false }
     return try await compute(sizeBytes: toOpen << 12) {
       records.compactMap { Ranking.Candidate($0, nearestTo: codes, keys: ring) }
+        .filter { admits($0.file.entry) }
     }
   }
 

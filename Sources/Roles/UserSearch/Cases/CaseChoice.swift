@@ -14,8 +14,7 @@ struct CaseChoice {
   let access: CaseAccess
   let aids: SearchAids
 
-  /// Returns the ranking without the cases that the call may not see and, on request, without the
-  /// query's patient.
+  /// Returns the ranking, on request without the query's patient.
   ///
   /// - Parameter places: the number of results that the groups of a head share.
   func ranking(places: Int) async throws -> Ranking {
@@ -29,7 +28,7 @@ struct CaseChoice {
     var ranking = try await QueryRanker(access: access, aids: aids).ranking(for: query, header)
     var own = try await ownPatient(among: ranking)
     func admitted(_ candidates: [Ranking.Candidate]) -> [Ranking.Candidate] {
-      ofOtherPatients(candidates, than: &own).filter { access.admits($0.file.entry) }
+      ofOtherPatients(candidates, than: &own)
     }
     ranking.candidates = admitted(ranking.candidates)
     if let index = ranking.index, header.region == nil {
@@ -74,8 +73,11 @@ struct CaseChoice {
     } else if header.otherPatients {
       let grouped = ranking.groups.flatMap(\.cases) + (ranking.findings?.cases ?? [])
       let ranked = (ranking.candidates + grouped).map(\.file.entry)
-      try await own.insert(namedBy: query, at: access.site, in: ranking.index, ranked: ranked)
+      try await own.insert(
+        namedBy: query.aliases, study: query.metadata.dicom?.studyUid ?? "", at: access.site,
+        in: ranking.index, ranked: ranked)
     }
+    if let index = ranking.index { try await own.insert(ranking.copies, in: index) }
     return own
   }
 

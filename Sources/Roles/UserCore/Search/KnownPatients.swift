@@ -1,15 +1,17 @@
 import Cases
 import Catalogue
 import Messages
+import Similarity
 import SiteMessages
 import SiteRules
-import UserCore
 
 /// The people whom a search must not list, or not again (docs/design/search.md#other-patients).
 ///
 /// A case is theirs if it has one of their patients or studies. A bare Patient ID counts only if a
 /// label states it, or if one side has no patient's row that could tell strangers apart.
-struct KnownPatients {
+///
+/// It also recognises people by their withheld cases, and so reveals nothing but yes or no.
+package struct KnownPatients {
   private enum Mark: Hashable {
     case patient(site: String, id: [UInt8])
     case study(uid: String)
@@ -27,8 +29,10 @@ struct KnownPatients {
   /// The most series that are read to find the patients with a sent file's ids.
   private static let maximumSeries = 200
 
+  package init() {}
+
   /// Adds the person of a stored file.
-  mutating func insert(_ file: FileEntry) {
+  package mutating func insert(_ file: FileEntry) {
     for mark in Self.marks(of: file) {
       switch mark {
       case .placedID(let site, let id): own.insert(.bareID(site: site, id: id))
@@ -40,15 +44,22 @@ struct KnownPatients {
     strangers.formUnion((file.patient?.strangers ?? []).map { .patient(site: file.site, id: $0) })
   }
 
+  /// Adds the people of matched pictures.
+  package mutating func insert(_ matches: [Match], in index: VisibleIndex) async throws {
+    for (match, object) in zip(matches, try await index.whole.objects(matches.map(\.object))) {
+      if let file = object?.namedFile(UInt32(match.file)) { insert(file.entry) }
+    }
+  }
+
   /// Returns whether a file is of one of the people.
-  func contains(_ file: FileEntry) -> Bool {
+  package func contains(_ file: FileEntry) -> Bool {
     let patient = Mark.patient(site: file.site, id: file.patientID)
     if strangers.contains(patient), !own.contains(patient) { return false }
     return !own.isDisjoint(with: Self.marks(of: file))
   }
 
   /// Returns whether staff have yet to decide if a file is of one of the people.
-  func doubts(_ file: FileEntry) -> Bool {
+  package func doubts(_ file: FileEntry) -> Bool {
     doubted.contains(.patient(site: file.site, id: file.patientID))
       || !own.isDisjoint(with: Self.doubts(of: file))
   }
@@ -57,21 +68,23 @@ struct KnownPatients {
   /// upload of the file would propose.
   ///
   /// - Parameters:
-  ///   - query: a file that is not stored.
+  ///   - aliases: how a file that is not stored names its patient.
+  ///   - study: the Study Instance UID of that file, or empty.
   ///   - site: the site whose Patient IDs the file has.
   ///   - index: finds the patients who have no picture among `ranked`.
   ///   - ranked: the files of the results.
-  mutating func insert(
-    namedBy query: Query, at site: String, in index: VisibleIndex?, ranked: [FileEntry]
+  package mutating func insert(
+    namedBy aliases: [PatientAlias], study: String, at site: String, in index: VisibleIndex?,
+    ranked: [FileEntry]
   ) async throws {
-    if let uid = query.metadata.dicom?.studyUid, !uid.isEmpty { own.insert(.study(uid: uid)) }
-    let stated = query.aliases.filter { !$0.isUnconfirmed }.map(PatientTraits.init)
-    let others = query.aliases.filter(\.isUnconfirmed).map(PatientTraits.init)
+    if !study.isEmpty { own.insert(.study(uid: study)) }
+    let stated = aliases.filter { !$0.isUnconfirmed }.map(PatientTraits.init)
+    let others = aliases.filter(\.isUnconfirmed).map(PatientTraits.init)
     let ids = (stated + others).map(\.id).filter { !$0.isEmpty && $0.utf8.count <= 64 }
     var pool = ranked
     if let index, !ids.isEmpty {
       let filter = SeriesFilter(patients: Array(ids.prefix(16)))
-      pool += try await index.series(
+      pool += try await index.whole.series(
         meeting: Condition(filter, site: site), limit: Self.maximumSeries
       ).compactMap(\.entry.central)
     }
