@@ -9,10 +9,11 @@ deb:
 	@$(MAKE) deb
 
 # '$(PYTEST) FOLDER' runs a part of the suite (docs/lab.md). If CI is set, pytest compares whole
-# pictures after a failure, which takes minutes.
+# pictures after a failure, which takes minutes. Without bytecode, each start compiles pandas again.
 ENVIRONMENT = .build-lab/python
 WORDS = $(strip $(filter-out short,$(STEPS)) $(SCENARIO))
-PYTEST = env -u CI $(ENVIRONMENT)/bin/python -m pytest $(if $(filter short,$(STEPS)),-m short) \
+PYTEST = env -u CI -u PYTHONDONTWRITEBYTECODE $(ENVIRONMENT)/bin/python -m pytest \
+  $(if $(filter short,$(STEPS)),-m short) \
   $(if $(WORDS),-k '$(subst $() , or ,$(WORDS))') $(if $(DATA),--data='$(DATA)') \
   $(if $(SERIES),--series='$(SERIES)') $(if $(OUT),--out='$(OUT)') $(ARGUMENTS) \
   -c cluster/lab/pytest.ini
