@@ -648,7 +648,7 @@ if Context.environment["FUZZ"] != nil {
   package.targets.append(
     .executableTarget(
       name: "Fuzz", dependencies: ["Base", "CWire", "LearningMessages", "Messages", "RPC",
-        "Transport", logging] + parsers, path: "Tests",
+        "SiteMessages", "Transport", logging] + parsers, path: "Tests",
       exclude: ["Fuzz/README.md", "Fuzz/Seeds", "Fuzz/make_seeds.py"],
       sources: ["Fuzz", "Net/RPCTests/Fuzzing", "CLI/FormatTests/FormatFuzz.swift",
         "CLI/FormatTests/FormatFuzz+Daemons.swift"] + files,

@@ -64,7 +64,7 @@ package struct BoundedCache<Key: Hashable, Value> {
   @discardableResult
   package mutating func use(_ key: Key, at now: @autoclosure () -> Instant = .now) -> Value? {
     guard let place = places[key] else { return nil }
-    unlink(place)
+    detach(place)
     append(place, at: now)
     return slots[place]?.value
   }
@@ -128,7 +128,7 @@ package struct BoundedCache<Key: Hashable, Value> {
 
   @discardableResult
   private mutating func vacate(_ place: Int) -> Entry? {
-    unlink(place)
+    detach(place)
     guard let slot = slots[place].take() else { return nil }
     places[slot.key] = nil
     free.append(place)
@@ -136,7 +136,7 @@ package struct BoundedCache<Key: Hashable, Value> {
     return (slot.key, slot.value)
   }
 
-  private mutating func unlink(_ place: Int) {
+  private mutating func detach(_ place: Int) {
     let older = slots[place]?.older
     let newer = slots[place]?.newer
     if let older { slots[older]?.newer = newer } else { oldest = newer }

@@ -14,7 +14,8 @@ extension MethodRule {
       ImageUserMethods.getHeaders, [.reader, .researcher, .web], .init("read attributes", .sent)),
     .init(ImageUserMethods.getPixels, [.reader, .researcher, .web], .init("viewed", .sent)),
     .init(
-      ImageUserMethods.listSeries, [.reader, .researcher, .uploader, .web], .init("listed", .query)),
+      ImageUserMethods.listSeries, [.reader, .researcher, .uploader, .web],
+      .init("listed", .query)),
     .init(ImageUserMethods.completeID, [.reader, .researcher, .uploader, .web], isRoutine: true),
     .init(ImageUserMethods.siteHealth, [.reader, .uploader, .web], isRoutine: true),
     .init(

@@ -46,7 +46,7 @@ private enum ExtremeFields {
       case PROTOBUF_C_TYPE_MESSAGE:
         suffixes.append(lengthDelimited(number, []))
         let inner = field.descriptor.assumingMemoryBound(to: ProtobufCMessageDescriptor.self)
-        let isInOneof = sfm_oneof_name(message, message.pointee.fields + index) != nil
+        let isInOneof = field.flags & PROTOBUF_C_FIELD_FLAG_ONEOF.rawValue != 0
         let own = isInOneof ? content(of: field.id, in: bytes) : []
         suffixes += Self.suffixes(of: inner, own, depth: depth - 1).map {
           lengthDelimited(number, own + $0)
