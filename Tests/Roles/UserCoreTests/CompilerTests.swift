@@ -8,7 +8,7 @@ import Testing
   /// The body of a handler, with a part of the error that it must cause.
   private static let refused: [(body: String, error: String)] = [
     // No listing, count, ranking or read without an access.
-    ("_ = try await CatalogueView()", "initializer"),
+    ("_ = try await CatalogueView()", "missing argument"),
     ("_ = try await CatalogueView.file(standingFor: [])", "missing argument"),
     ("_ = try await SeriesRelease(pseudonymised: false)", "missing argument"),
     // No access but the call's own.

@@ -73,7 +73,7 @@ extension UserFixture {
   package func listing(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
     let call = try await client.open(ImageUserMethods.listSeries, options)
     var request = request
-    request.purpose = .care
+    if request.purpose == .unspecified { request.purpose = .care }
     try await call.sendLast(request)
     return try await call.receiveOnly()
   }
