@@ -186,7 +186,7 @@ import Testing
     try await fixture.network.publish(TestImages.keys(imageVersions: 3, indexVersions: 2))
     try await fixture.owner.keys.refresh()
     let record = try await fixture.view(fixture.store(TestImages.png()).fileID).record
-    #expect(record.rows.map { UInt32(bigEndian: $0.sealed, at: 1) } == [3, 3, 3])
+    #expect(record.rows.map { UInt32(bigEndian: $0.sealed, at: 1) } == [3, 3, 3, 3, 3])
     #expect(record.pictures.map(\.code?.indexKeyVersion) == [2])
   }
 
