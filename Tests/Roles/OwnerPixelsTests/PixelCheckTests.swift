@@ -120,7 +120,8 @@ import Testing
     let lookups = fixture.master.calls(MasterCloudMethods.lookup)
     #expect(try await owner.jobs.pass("pixels") == (oneFails ? (7, 1) : (8, 0)))
     if !oneFails { #expect(fixture.master.calls(MasterCloudMethods.lookup) - lookups <= 8) }
-    #expect(fixture.master.calls(MasterCloudMethods.commit) == (oneFails ? 7 : 1))
+    // The halves without the failing series have 4, 2 and 1 series.
+    #expect(fixture.master.calls(MasterCloudMethods.commit) == (oneFails ? 3 : 1))
     #expect(try await waiting() == (oneFails ? 1 : 0))
   }
 
