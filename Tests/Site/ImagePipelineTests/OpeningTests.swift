@@ -22,8 +22,9 @@ import Testing
   }
 
   @Test func onlyAPermitThatNamesTheFileOpensIt() async throws {
-    let view = try CaseView(object.record, keys: TestImages.keys())
-    let file = try view.open(object.record.files[0])
+    let record = try object.answer()
+    let view = try CaseView(record, keys: TestImages.keys())
+    let file = try view.open(record.files[0])
     let sealed = object.content(of: 0)
     let source: SealedSource = { range in BulkReader(count: range.count) { Array(sealed[range]) } }
     func permit(naming id: FileID?) throws -> Permit {
