@@ -3,7 +3,7 @@ import Messages
 import SiteMessages
 
 extension CatalogueIndex {
-  /// Returns the confirmation for a filter with attributes or verdicts, and otherwise nil.
+  /// Counts the series that a filter could not compare. Nil without attributes and verdicts.
   ///
   /// - Parameter condition: the condition that was made from the filter.
   nonisolated package func coverage(of filter: SeriesFilter?, _ condition: Condition) async throws

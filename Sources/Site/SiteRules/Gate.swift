@@ -127,7 +127,7 @@ package enum Gate {
   package static func decide(_ files: Case, for learner: Learner) -> Result<Permit, Refusal> {
     var unpainted = files
     unpainted.paints = false
-    // Synthetic pixels show nobody.
+    // Synthetic pixels show no real person.
     if case .unchecked = files.pixels, files.declared != nil {
       return decide(unpainted, for: .browsing)
     }

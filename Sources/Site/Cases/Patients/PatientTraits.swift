@@ -11,7 +11,7 @@ public struct PatientTraits: Hashable, Sendable {
   public let birthDate: String
   package let sex: String
   package let name: StatedName
-  /// Whether the name is one for an emergency patient whom nobody knows, such as John Doe.
+  /// Whether the name is one for an unidentified emergency patient, such as John Doe.
   public var isUnidentified: Bool { name.isUnidentified }
   /// Whether the name is one for a newborn, which twins can share.
   package var isOfNewborn: Bool { name.isOfNewborn }

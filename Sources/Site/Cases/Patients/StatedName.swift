@@ -20,7 +20,7 @@ package struct StatedName: Hashable, Sendable {
 
   private let text: String
   private let forms: [Form]
-  /// Whether the name is one for an emergency patient whom nobody knows, such as John Doe.
+  /// Whether the name is one for an unidentified emergency patient, such as John Doe.
   package let isUnidentified: Bool
   /// Whether the name is one for a newborn, which twins can share.
   package let isOfNewborn: Bool
