@@ -1,0 +1,32 @@
+import Base
+import ImagePipeline
+import Messages
+import SiteMessages
+import SiteRules
+
+/// The doubts about studies (docs/use/patients.md#studies-in-doubt).
+extension Draft {
+  /// Returns the doubts that a loaded study will have after the commit.
+  package func doubts(of study: StudyID) -> StudyDoubts {
+    self[.doubts(study)].value() ?? StudyDoubts()
+  }
+
+  /// Changes the doubts of a study. The commit takes a study in doubt away from other sites.
+  package func editDoubts(of study: StudyID, _ change: (inout StudyDoubts) -> Void) async throws {
+    try await load(row: .doubts(study))
+    var doubts = doubts(of: study)
+    change(&doubts)
+    guard doubts != self.doubts(of: study) else { return }
+    let mark = doubts.open.isEmpty ? [] : [Self.doubtfulStudyMark]
+    self[.doubts(study)].set(doubts, parent: .study(study), tokens: mark)
+  }
+
+  /// The token of each row that has an open doubt.
+  package static let doubtfulStudyMark = StudyDoubts.rowType.mark(ofVersion: 0)
+}
+
+extension RowName {
+  package static func doubts(_ study: StudyID) -> RowName {
+    StudyDoubts.rowType.name(for: study.bytes)
+  }
+}
