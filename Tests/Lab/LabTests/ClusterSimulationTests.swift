@@ -19,7 +19,7 @@ import Testing
     "expiry", "drain", "dead-standby", "missing-shadows", "corrupt-shadows", "suspended-repair",
     "unconfirmed-change", "missed-key", "repeated-retirement", "stalled-drain", "false-root",
     "scattered-rot", "check-after-repair", "rot", "lost-stripe", "absent-disks", "new-disk",
-    "too-few-slaves",
+    "too-few-slaves", "promotion-by-former-reports",
     "withdrawn-thumbnail", "grant-in-minority", "missed-retirement", "status-after-promotion",
     "isolated-primary", "abandoned-call", "held-retirement", "replaced-primary", "revived-key",
     "key-of-former-primary", "key-after-promotion", "promotion-without-voters", "silent-leader",

@@ -54,6 +54,23 @@ enum KeyStories {
     await cluster.desks["north"]?.expect("admin grant accept main:research", .temporary)
   }
 
+  /// Checks that a standby is not promoted by voters who have just left it, and have confirmed a
+  /// change at the primary.
+  static func formerReportsPromoteNoStandby() async {
+    let cluster = await Archive(Cluster.Layout(slaves: 3, hasStandby: true)).cluster
+    await cluster.sfmedir.insist("admin grant add research north")
+    let standby = cluster[.keyControl][1]
+    _ = Fault.cut([cluster.primary.host], from: [standby.host])
+    let heal = Fault.cut([cluster.primary.host], from: cluster.voters.map(\.host))
+    await scheduler.sleep(for: .seconds(6))
+    heal()
+    await cluster.desks["north"]?.insist("admin grant accept main:research")
+    let promotion: Void? = try? await standby.host.run { _ in
+      try await KeyControlConfiguration(path: Daemon.configuration).promote()
+    }
+    trace.expect(promotion == nil, .status, "a standby that lacks the acceptance was promoted")
+  }
+
   static func aFollowerThatHasMissedARetirementRaisesNoAlarm() async {
     let archive = await Archive(.replicated)
     let cluster = archive.cluster

@@ -26,6 +26,7 @@ struct Scenario: ExpressibleByArgument {
     "missed-key": KeyStories.aUserThatLacksANewKeyRaisesNoAlarm,
     "waiting-command": KeyStories.aWaitingCommandReturnsToThePrimary,
     "repeated-retirement": KeyStories.aRepeatedRetirementSkipsTheKeyThatIsInUse,
+    "promotion-by-former-reports": KeyStories.formerReportsPromoteNoStandby,
     "grant-in-minority": KeyStories.aMinorityConfirmsNoGrant,
     "missed-retirement": KeyStories.aFollowerThatHasMissedARetirementRaisesNoAlarm,
     "revived-key": KeyStories.aLaggingStandbyRevivesNoKey,

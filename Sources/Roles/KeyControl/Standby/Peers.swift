@@ -100,8 +100,8 @@ actor Peers {
     guard await blocking({ try? Runtime.disk.read(path, maximumBytes: 64) }) == [] else {
       return false
     }
-    guard followsPrimary || !contents.state.isStandby || service.standby.hasMostVoters else {
-      return false
+    if contents.state.isStandby, !followsPrimary {
+      guard try await service.standby.hearsFromMostVoters() else { return false }
     }
     // A standby without all keys must not make changes.
     do {

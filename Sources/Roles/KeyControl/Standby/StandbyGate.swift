@@ -7,7 +7,7 @@ import RPC
 final class StandbyGate: ServerInterceptor {
   private let store: KeyStore
   /// The last confirmation of the key store by each voter, by name; nil stands for the primary.
-  private let confirmations = Locked<[String?: (until: Instant, keysSerial: UInt64)]>([:])
+  private let confirmations = Locked<[String?: (at: Instant, keysSerial: UInt64)]>([:])
 
   /// The methods that a standby serves. A new method is refused until it is added here.
   private static let served: Set<String> = [
@@ -27,18 +27,29 @@ final class StandbyGate: ServerInterceptor {
   /// Records that the store has all revocations that a voter knows, or the primary if `voter` is
   /// nil. The confirmation lasts ten seconds.
   func confirm(by voter: String? = nil, keysSerial: UInt64 = 0) {
-    confirmations.withLock { $0[voter] = (.now + .seconds(10), keysSerial) }
+    confirmations.withLock { $0[voter] = (.now, keysSerial) }
   }
 
   private var recent: [String?: UInt64] {
-    confirmations.withLock { $0.filter { .now < $1.until }.mapValues(\.keysSerial) }
+    confirmations.withLock { $0.filter { .now < $1.at + .seconds(10) }.mapValues(\.keysSerial) }
   }
 
-  /// Whether most voters have recently confirmed the key store.
-  var hasMostVoters: Bool {
+  /// Waits up to three seconds for new confirmations of most voters, and returns whether they have
+  /// come. An earlier one proves nothing for a promotion: its voter may have returned to the
+  /// primary, and confirmed a change there.
+  func hearsFromMostVoters() async throws -> Bool {
+    let start = Instant.now
+    while Instant.now < start + .seconds(3) {
+      try await Runtime.clock.sleep(for: .milliseconds(100))
+      let fresh = confirmations.withLock { Set($0.filter { start < $1.at }.keys) }
+      if areMostVoters(fresh) { return true }
+    }
+    return false
+  }
+
+  private func areMostVoters(_ names: Set<String?>) -> Bool {
     let voters = store.contents.state.voters
-    let recent = recent
-    return voters.count(where: { recent[$0] != nil }) > voters.count / 2
+    return voters.count(where: { names.contains($0) }) > voters.count / 2
   }
 
   /// Throws on a standby unless the primary or most voters have recently confirmed its key store.
@@ -49,7 +60,7 @@ final class StandbyGate: ServerInterceptor {
   func requireCurrent(for node: String? = nil) throws(RPCError) {
     let state = store.contents.state
     guard state.isStandby, !state.voters.contains(where: { $0 == node }), recent[nil] == nil,
-      !hasMostVoters
+      !areMostVoters(Set(recent.keys))
     else { return }
     throw RPCError(
       .standbyBehind, "this standby hears neither from the primary nor from most voters")
