@@ -56,6 +56,7 @@ public final class ImageOwner: Sendable {
     for feature in features {
       core.add(feature.commitRules)
       feature.addJobs(to: jobs)
+      core.doubtHandlers.withLock { $0 += feature.doubtHandlers }
     }
   }
 

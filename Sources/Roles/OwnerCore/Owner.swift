@@ -52,6 +52,8 @@ package final class Owner: Sendable {
   let diagnosisVerdicts = Locked<DiagnosisVerdicts?>(nil)
   private let knownNaming = Locked<SiteNaming?>(nil)
   let listing: FileListing
+  /// The features' handlers. They are added before the first commit.
+  package let doubtHandlers = Locked<[any DoubtHandler]>([])
 
   package init(
     identity: Identity, models: ModelSet, readers: ReaderPool, keys: KeySource,

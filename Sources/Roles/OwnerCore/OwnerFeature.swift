@@ -20,6 +20,9 @@ package protocol OwnerFeature: Sendable {
   /// Adds the feature's part of the daemon's status.
   func describe(in status: inout NodeStatusReply, _ context: CallContext) async
 
+  /// What the feature keeps until staff decide a doubt about a study.
+  var doubtHandlers: [any DoubtHandler] { get }
+
   /// Takes what officers have erased out of all that the feature keeps.
   func purge() async throws
 }
@@ -30,5 +33,6 @@ extension OwnerFeature {
   package func addJobs(to queue: JobQueue) {}
   package func start(on workers: Workers) {}
   package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {}
+  package var doubtHandlers: [any DoubtHandler] { [] }
   package func purge() async throws {}
 }

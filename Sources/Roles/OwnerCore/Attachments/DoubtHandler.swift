@@ -1,0 +1,19 @@
+import Base
+import SiteMessages
+
+/// Keeps what waits for the decision about one kind of doubt, such as a report.
+package protocol DoubtHandler: Sendable {
+  var reason: StudyDoubtReason { get }
+
+  /// Describes what waits, for the staff who decide: one short line for each item.
+  ///
+  /// - Parameter draft: has at least one object of the study.
+  func waiting(for doubt: StudyDoubt, of study: StudyID, in draft: Draft) async throws -> [String]
+
+  /// Drafts what follows from the end of a doubt. The caller takes the doubt out of its row.
+  ///
+  /// - Parameters:
+  ///   - accepting: whether what waits belongs to the study.
+  ///   - draft: has at least one object of the study.
+  func end(_ doubt: StudyDoubt, of study: StudyID, accepting: Bool, in draft: Draft) async throws
+}
