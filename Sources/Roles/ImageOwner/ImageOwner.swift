@@ -55,6 +55,7 @@ public final class ImageOwner: Sendable {
       models: models, keys: keys, master: master)
     for feature in features {
       core.add(feature.commitRules)
+      core.add(carriers: feature.carriers)
       feature.addJobs(to: jobs)
       core.doubtHandlers.withLock { $0 += feature.doubtHandlers }
     }

@@ -12,6 +12,10 @@ package struct CoreService: OwnerFeature {
 
   package var commitRules: [any CommitRule] { [DiagnosisRule(), PatientRule()] }
 
+  package var carriers: [any AttachmentCarrier] {
+    [ObjectionCarrier(), DoubtCarrier(), LabelCarrier()]
+  }
+
   package func register(on router: inout Router) {
     router.streaming(ImageOwnerMethods.store) {
       try await owner.link.require($0.context)

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import Jobs
 import Keys
@@ -47,6 +48,7 @@ package final class Owner: Sendable {
   /// The commits of this daemon that have succeeded.
   package let commits = JobEvents<CommitSummary>()
   private let addedRules = Locked<[any CommitRule]>([])
+  private let addedCarriers = Locked<[any AttachmentCarrier]>([])
   /// Whether the last lookup has shown imported erasures. An upload without a lookup needs that.
   let hasImports = Locked(false)
   let diagnosisVerdicts = Locked<DiagnosisVerdicts?>(nil)
@@ -99,6 +101,15 @@ package final class Owner: Sendable {
 
   /// Appends rules to those of each commit. Call it before the first commit.
   package func add(_ rules: [any CommitRule]) { addedRules.withLock { $0 += rules } }
+
+  /// The carriers of all attachments, in the order of the table.
+  package var carriers: [any AttachmentCarrier] {
+    let all = addedCarriers.withLock { $0 }
+    return StudyAttachment.allCases.flatMap { kind in all.filter { $0.attachments.first == kind } }
+  }
+
+  /// Adds the carriers of a feature. Call it before the first commit.
+  package func add(carriers: [any AttachmentCarrier]) { addedCarriers.withLock { $0 += carriers } }
 
   /// Keeps the files of new objects in memory for a job that reads each of them.
   package func keepRecentFiles(for use: RecentFiles.Use) {

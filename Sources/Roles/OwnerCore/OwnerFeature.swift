@@ -9,6 +9,9 @@ package protocol OwnerFeature: Sendable {
   /// The rules that each commit must follow, in their order.
   var commitRules: [any CommitRule] { get }
 
+  /// The carriers of what the feature attaches to studies and pictures.
+  var carriers: [any AttachmentCarrier] { get }
+
   /// Adds the handlers of the feature's methods.
   func register(on router: inout Router)
 
@@ -29,6 +32,7 @@ package protocol OwnerFeature: Sendable {
 
 extension OwnerFeature {
   package var commitRules: [any CommitRule] { [] }
+  package var carriers: [any AttachmentCarrier] { [] }
   package func register(on router: inout Router) {}
   package func addJobs(to queue: JobQueue) {}
   package func start(on workers: Workers) {}

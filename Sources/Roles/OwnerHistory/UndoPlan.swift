@@ -195,8 +195,8 @@ struct UndoPlan {
       if field == .parent, row.name.kind == .series, let study = StudyID(row.facts.parent) {
         try await draft.load(row: .study(study))
         if let formerStudy {
-          try await draft.load(row: .consent(draft.naming.consentToken(unnamed: formerStudy)))
-          try draft.add(consents: draft.consents(leaving: formerStudy), to: study)
+          // The commit adds these consents. Only this step must stay if they do not fit.
+          _ = try draft.consents(of: study, adding: draft.consents(leaving: formerStudy))
         }
       }
       if field == .parent, !row.content.patient.isEmpty, let study = StudyID(row.name.id) {
@@ -221,7 +221,9 @@ struct UndoPlan {
 
   /// Returns the rule that forbids giving a field its former value, or nil if there is none.
   private func rule(against field: RowField, in row: PlainRow, _ step: Step) -> String? {
-    if field == .withheld, !row.facts.withheld {
+    if field == .withheld, !row.facts.withheld,
+      StudyAttachment.objection.fate(at: .undo) == .stricterWins
+    {
       return "an undo never ends an objection; release the patient instead"
     }
     if step.after.facts.type == ReviewDecision.rowType.number, !draft.context.mayReview {
@@ -312,10 +314,6 @@ struct UndoPlan {
         }
         displaced.append(rival)
         report.add(.stored, files: 1, of: upload)
-      }
-      // Labels that were set after the correction must stay visible.
-      if let present, draft.before(RowName(.labels, present.file.fileID)).content.action != .store {
-        try draft.passLabels(from: present, to: copy)
       }
       restored.append(copy)
       report.add(.removed, files: 1, first: copy, of: step)

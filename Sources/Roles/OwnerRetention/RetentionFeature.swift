@@ -9,5 +9,7 @@ package struct RetentionFeature: OwnerFeature {
 
   package var commitRules: [any CommitRule] { [HoldRule()] }
 
+  package var carriers: [any AttachmentCarrier] { [HoldCarrier()] }
+
   package func register(on router: inout Router) { RetentionCall.register(on: &router, at: owner) }
 }

@@ -1,3 +1,6 @@
+import Messages
+import SiteMessages
+
 /// What happens to a stored study, and so to all that is attached to it.
 package enum StudyEvent: CaseIterable, Sendable {
   /// Corrected copies replace files, or files get new UIDs. The person stays.
@@ -46,6 +49,9 @@ package enum StudyAttachment: CaseIterable, Sendable {
     case ends
     /// The event is refused while it is in force.
     case prevents
+
+    /// Whether the new place of the pictures gets the attachment.
+    package var goesWithPictures: Bool { self == .follows || self == .followsAndStays }
   }
 
   package func fate(at event: StudyEvent) -> Fate {
@@ -87,5 +93,15 @@ package enum StudyAttachment: CaseIterable, Sendable {
     case .removal, .undo: .staysWithCopy
     case .erasure: .ends
     }
+  }
+}
+
+extension Label {
+  /// The kind of attachment that the label is. A diagnosis with a frame or a box is a mark, because
+  /// it is about the picture.
+  package var attachment: StudyAttachment {
+    if isReport { return .report }
+    if hasPlace { return .mark }
+    return Self.statementKeys.contains(key) ? .diagnosis : .label
   }
 }

@@ -156,6 +156,45 @@ public enum PatientMatch {
     return before.hasID(of: after) && before.personalDifferences(from: after) == ["names"]
   }
 
+  /// Whether two aliases have given names that differ by more than one slip of the keyboard.
+  public static func namesSibling(_ one: PatientAlias, _ other: PatientAlias) -> Bool {
+    let first = PatientTraits(one).name
+    let second = PatientTraits(other).name
+    guard first.words.count > 1, second.words.count > 1, first.hasOtherGivenName(than: second)
+    else { return false }
+    let own = Array(first.words.subtracting(second.words))
+    let theirs = Array(second.words.subtracting(first.words))
+    return own.count != 1 || theirs.count != 1 || !isSlip(own[0], theirs[0])
+  }
+
+  /// Whether two words differ in one letter, or in the order of two adjacent ones.
+  private static func isSlip(_ one: String, _ other: String) -> Bool {
+    let start = zip(one, other).prefix { $0.0 == $0.1 }.count
+    var left = Array(one.dropFirst(start))
+    var right = Array(other.dropFirst(start))
+    while let last = left.last, last == right.last {
+      left.removeLast()
+      right.removeLast()
+    }
+    return max(left.count, right.count) <= 1 || left.count == 2 && left == Array(right.reversed())
+  }
+
+  /// Whether a correction only mends one value of a person who keeps the Patient ID.
+  public static func mends(_ old: PatientAlias, to new: PatientAlias) -> Bool {
+    PatientTraits(old).hasID(of: PatientTraits(new)) && keepsPerson(from: old, to: new)
+      && !namesSibling(old, new)
+  }
+
+  /// Whether the first record names nobody, so that the second one may say who that was.
+  public static func identifies(_ old: PatientRecord, as new: PatientRecord) -> Bool {
+    let known = new.traits
+    return old.traits.allSatisfy { own in
+      if own.isUnidentified { return known.contains { !$0.isUnidentified } }
+      return own.id.isEmpty
+        && (known.isEmpty || known.contains { own.personalDifferences(from: $0).isEmpty })
+    }
+  }
+
   /// Divides the studies that an id of format 1 has put together into people.
   ///
   /// - Returns: The places in `stated` of each person's studies. The person with the most studies

@@ -259,14 +259,19 @@ package struct Labelling {
     let study = [.series, .file].contains(subject.level) ? new.study : old.study
     let former = draft[.study(old.study)]
     let tokens = metadata.patientIDs.map { draft.naming.consentToken($0) }
-    try draft.add(consents: draft.consents(leaving: old.study) + tokens, to: study)
+    // The commit adds the former study's consents. Only this change must fail if they do not fit.
+    _ = try draft.consents(of: study, adding: draft.consents(leaving: old.study) + tokens)
+    try draft.add(consents: tokens, to: study)
     defer { draft.addOwnConsent(to: study) }
     if study != old.study {
       draft[.series(old.series)].facts.parent = study.bytes
       if draft[.study(study)].facts.parent.isEmpty {
-        let labels = draft.labels(of: .study(old.study))
+        // These labels place the series again if the command changes it twice.
+        let placing = draft.labels(of: .study(old.study)).filter {
+          Self.placingKeys.contains($0.key)
+        }
         try Labelling(draft: draft, isVerbatim: true)
-          .set(labels, of: .study(study), in: old.series, describedBy: metadata)
+          .set(placing, of: .study(study), in: old.series, describedBy: metadata)
       }
     }
     let label = object.view?.storedLabels().last { $0.key == Label.patient }?.value ?? ""

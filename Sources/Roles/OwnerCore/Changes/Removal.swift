@@ -92,7 +92,6 @@ package struct Removal {
             outcome.remark = "files stay removed if another copy of their instance is stored"
             continue
           }
-          try draft.passLabels(from: rival, to: copy)
           draft.set([rival], removed: true)
         }
         files.append(copy)

@@ -123,6 +123,7 @@ package struct Committer: Sendable {
   }
 
   private func complete(_ draft: Draft, storing record: ObjectRecord? = nil) async throws {
+    try await draft.carryAttachments(isUndo: command.action == .undo)
     for rule in owner.commitRules {
       try await rule.complete(draft, storing: record, for: command.action)
     }
@@ -163,8 +164,8 @@ package struct Committer: Sendable {
         return try await owner.sending(summary) { try await send(commit) }
       }
       try await owner.alarms.note(reply, of: command)
-      try await owner.alarms.noteNewPatient(
-        of: draft.studiesChangingPatient(by: rows, storing: record), by: command)
+      let moved = exchange(&draft.passages.unreported, with: [])
+      try await owner.alarms.noteNewPatient(of: moved.sorted(), by: command)
       return reply
     } catch let refusal as RPCError where refusal.reason == .tooManyRemovals {
       let problem =

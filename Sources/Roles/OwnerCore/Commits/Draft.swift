@@ -43,6 +43,7 @@ package final class Draft {
   /// What the masters have under each surveyed name.
   private(set) var surveys: [[UInt8]: NameSurvey] = [:]
   package var patients = PatientWork()
+  var passages = PassageWork()
   private var countedTokens: Set<[UInt8]> = []
   package var erased = DraftTombstones()
 
@@ -210,12 +211,21 @@ package final class Draft {
   /// Makes a study depend on the consent of further patients, and keeps its present ones. Throws
   /// `SeveralPatients` if the study would have too many.
   package func add(consents: [ConsentToken], to study: StudyID) throws(RPCError) {
+    let all = try self.consents(of: study, adding: consents)
+    self[.study(study)].facts.consents = all
+  }
+
+  /// Returns the consents of a study with further ones. Throws `SeveralPatients` if these are too
+  /// many.
+  package func consents(of study: StudyID, adding consents: [ConsentToken]) throws(RPCError)
+    -> [[UInt8]]
+  {
     var all = self[.study(study)].facts.consents
     for token in consents.map(\.bytes) where !all.contains(token) { all.append(token) }
     guard all.count <= RowLimits.consents else {
       throw RPCError(.severalPatients, "a study may have had \(RowLimits.consents) Patient IDs")
     }
-    self[.study(study)].facts.consents = all
+    return all
   }
 
   package func isVisible(_ copy: FileCopy) -> Bool {
@@ -251,15 +261,6 @@ package final class Draft {
       self[row].facts.removed = (removed ? present.union(numbers) : present.subtracting(numbers))
         .sorted()
     }
-  }
-
-  /// Gives a file the labels of the copy of its instance whose place it takes.
-  package func passLabels(from old: FileCopy, to new: FileCopy) throws(PipelineError) {
-    guard let source = Subject(old.file.fileID), let target = Subject(new.file.fileID),
-      !labels(of: source).isEmpty
-    else { return }
-    try Labelling(draft: self, isVerbatim: true).set(
-      labels(of: source), of: target, in: new.object.lineage.series, describedBy: new.object.common)
   }
 
   /// Runs one of many edits. If the edit throws, the named rows get their former values back.

@@ -47,6 +47,9 @@ package struct FoundObjects {
     return objects(named: subject.bytes).filter { $0.lineage.subjects.contains(subject) }
   }
 
+  /// All loaded objects, in the order of their ids.
+  package var all: [FoundObject] { objects.values.sorted { $0.id < $1.id } }
+
   package func object(_ id: ObjectID) -> FoundObject? { objects[id] }
 
   /// Returns the loaded object that has the id of this row.

@@ -108,8 +108,13 @@ struct SeriesPlacement {
     }
     let study = StudyID(draft[name].facts.parent) ?? named.study
     try await place(study)
-    draft[name].facts.collection = try await collection(of: draft[name], in: study)
     draft.set(Array(replaced.values), removed: true)
+    for (file, copy) in replaced {
+      draft.passages.arriving[copy.file.fileID] = PassageWork.Successor(
+        file: file, series: named.series, described: metadata)
+    }
+    try await draft.carryAttachments()
+    draft[name].facts.collection = try await collection(of: draft[name], in: study)
     draft.depend(on: name)
     if !draft[name].facts.collection.isEmpty {
       for token in draft[.study(study)].facts.consents {
@@ -139,9 +144,7 @@ struct SeriesPlacement {
         study, isKnown: isKnown || row.content.patient == patient.id,
         isNote: metadata.isRejectionNote)
     }
-    // A correction must not end an objection.
-    let former = Set(replaced.values.map(\.object.lineage.study)).sorted()
-    try draft.add(consents: consents + former.flatMap(draft.consents(leaving:)), to: study)
+    try draft.add(consents: consents, to: study)
     draft.addOwnConsent(to: study)
   }
 
@@ -209,30 +212,11 @@ struct SeriesPlacement {
 
   // MARK: Labels
 
-  /// Copies the labels of replaced copies to the new files, and adds the labels of the upload.
+  /// Adds the labels of the upload.
   ///
   /// - Parameter present: the stored copies of files that are not new.
   func label(_ new: [PreparedFile], _ present: [FileCopy]) async throws {
     let series = named.series
-    let copying = Labelling(draft: draft, isVerbatim: true)
-    for (id, copy) in replaced {
-      let pairs = zip(
-        [
-          Subject.study(copy.object.lineage.study), .series(copy.object.lineage.series),
-          Subject(copy.file.fileID),
-        ],
-        [Subject.study(lineage.study), .series(series), .file(id)])
-      for case (let old?, let new) in pairs
-      where old != new && (new.level == .file || draft.labels(of: new).isEmpty)
-        && draft.found.counts(new.bytes).files == 0
-        && (new.level != .study || copy.object.lineage.patient == lineage.patient)
-      {
-        // A file that returns may have outdated labels of its own.
-        draft[.labels(new)].content.labels = []
-        draft.depend(on: .labels(old))
-        try copying.set(draft.labels(of: old), of: new, in: series, describedBy: metadata)
-      }
-    }
     let stored = present.filter { $0.object.lineage.series == series }
     let files = new.map { Subject.file($0.id) } + stored.compactMap { Subject($0.file.fileID) }
     guard !files.isEmpty else { return }
