@@ -178,6 +178,11 @@ class _File:
         scan = pydicom.dcmread(io.BytesIO(self.content), force=True)
         if "TransferSyntaxUID" not in scan.file_meta:
             scan.file_meta.TransferSyntaxUID = pydicom.uid.ImplicitVRLittleEndian
+        # Programs that decompress JPEG keep this name, although each pixel has three samples.
+        is_subsampled = scan.get("PhotometricInterpretation") == "YBR_FULL_422"
+        is_native = not scan.file_meta.TransferSyntaxUID.is_compressed
+        if is_subsampled and is_native and len(scan.PixelData) >= 3 * count * width:
+            scan.PhotometricInterpretation = "YBR_FULL"
         if scan.get("PhotometricInterpretation") == "PALETTE COLOR":
             colours = pydicom.pixels.apply_color_lut(scan.pixel_array, scan)[..., :3]
             return np.asarray(colours >> 8 if colours.max() > 255 else colours)

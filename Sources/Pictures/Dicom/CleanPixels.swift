@@ -60,7 +60,7 @@ struct CleanPixels {
   }
 
   /// Adds the pixels, and those of their attributes that the allow-list has dropped because they
-  /// have the wrong type or case.
+  /// have the wrong type or case. The colour model gets its true name.
   func add(to clean: inout DataSet, from original: DataSet) {
     clean[element.tag] = element.value
     let numbers: [DicomTag] = [
@@ -71,7 +71,7 @@ struct CleanPixels {
       if let value = original.integer(tag), clean.integer(tag) != value { clean.set(tag, value) }
     }
     if original[.photometricInterpretation] != nil,
-      clean.string(.photometricInterpretation) == nil,
+      clean.string(.photometricInterpretation) != stored.photometric,
       StoredPixels.interpretations.contains(stored.photometric)
     {
       clean.set(.photometricInterpretation, stored.photometric)

@@ -32,6 +32,8 @@ public struct DataSet: Sendable, Equatable {
   /// start was parsed. It is nil if the whole file was parsed, or if parsing did not reach pixel
   /// data.
   package internal(set) var omittedPixels: DicomTag?
+  /// The length that the file states for the omitted pixel data.
+  var omittedPixelBytes: Int?
 
   public init() {}
 

@@ -78,15 +78,18 @@ struct DataSetReader {
     if isPrefix { budget = min(budget, max(1 << 16, rest.count / 8)) }
     var dataSet = DataSet()
     dataSet.isBigEndian = encoding.isBigEndian
+    var pixelBytes: Int?
     do {
       while !rest.prefix(8).allSatisfy({ $0 == 0 }) {
         let header = try readHeader(encoding)
         if isPrefix, header.tag.isPixelData {
           dataSet.omittedPixels = header.tag
+          dataSet.omittedPixelBytes = header.length
           break
         }
         if header.tag.isPixelData {
           let value = try readPixels(header, encoding)
+          if case .bytes = value { pixelBytes = header.length }
           dataSet.elements.append(DataSet.Element(tag: header.tag, value: value))
         } else {
           try readValue(header, encoding, into: &dataSet)
@@ -97,7 +100,9 @@ struct DataSetReader {
       guard isPrefix || dataSet.elements.contains(where: \.tag.isPixelData) else { throw error }
     }
     dataSet.sort()
-    if hasOpenEnd, !isPrefix, StoredPixels(dataSet)?.isComplete != true { throw .truncated }
+    if hasOpenEnd, !isPrefix, StoredPixels(dataSet, statedBytes: pixelBytes)?.isComplete != true {
+      throw .truncated
+    }
     return dataSet
   }
 

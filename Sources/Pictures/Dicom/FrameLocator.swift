@@ -54,7 +54,8 @@ public struct FrameLocator: Sendable {
     header = Array(prefix[..<(offset - 4)])
     self.fileBytes = fileBytes
     isBigEndian = encoding.isBigEndian
-    guard let set = try? DicomObject(header + [0, 0, 0, 0]).dataSet, let stored = StoredPixels(set)
+    guard let set = try? DicomObject(header + [0, 0, 0, 0]).dataSet,
+      let stored = StoredPixels(set, statedBytes: length)
     else { return nil }
     frameCount = stored.frames
     frameBytes = Int(clamping: stored.nativeBytes / Int128(stored.frames))

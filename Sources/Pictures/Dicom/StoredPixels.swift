@@ -17,13 +17,17 @@ package struct StoredPixels: Sendable {
   package let bitsAllocated: Int
   /// The number of frames. Invariant: it is in 1..<2^32.
   package let frames: Int
-  /// The photometric interpretation, in capitals and with at most 16 characters.
+  /// The photometric interpretation, in capitals and with at most 16 characters. It is YBR_FULL if
+  /// the object says YBR_FULL_422 without being subsampled.
   package let photometric: String
   package let element: DataSet.Element
 
   /// Reads the pixel data of a data set and their shape. Returns nil if it has no pixel data, or if
   /// their size is missing or invalid.
-  package init?(_ set: DataSet) {
+  ///
+  /// - Parameter statedBytes: the length that the file states for uncompressed pixel data, if `set`
+  ///   does not have them all.
+  package init?(_ set: DataSet, statedBytes: Int? = nil) {
     guard let element = set.elements.last(where: \.tag.isPixelData),
       let rows = set.integer(.rows), let columns = set.integer(.columns),
       let bits = set.integer(.bitsAllocated),
@@ -41,7 +45,8 @@ package struct StoredPixels: Sendable {
     // Some writers state 0 frames for a single picture.
     self.frames = max(frames, 1)
     samplesPerPixel = max(samples, 1)
-    photometric = stated ?? (samples == 3 ? "RGB" : "MONOCHROME2")
+    let named = stated ?? (samples == 3 ? "RGB" : "MONOCHROME2")
+    photometric = set.lacksStatedSubsampling(pixelBytes: statedBytes) ? "YBR_FULL" : named
   }
 
   /// Whether the data set has pixel data, even if they cannot be used.
@@ -96,6 +101,21 @@ package struct StoredPixels: Sendable {
 }
 
 extension DataSet {
+  /// Whether the object says YBR_FULL_422, although its uncompressed pixel data are long enough for
+  /// three samples in each pixel. Programs that decompress JPEG leave such files.
+  ///
+  /// - Parameter pixelBytes: the length of the pixel data, if the data set does not know it.
+  package func lacksStatedSubsampling(pixelBytes: Int? = nil) -> Bool {
+    guard string(.photometricInterpretation)?.uppercased() == "YBR_FULL_422",
+      let length = pixelBytes ?? omittedPixelBytes ?? bytes(.pixelData)?.count,
+      length != Encoding.undefinedLength,
+      let rows = integer(.rows), let columns = integer(.columns), let bits = integer(.bitsAllocated)
+    else { return false }
+    let frames = max(1, integer(.numberOfFrames) ?? 1)
+    let pixels = Double(rows) * Double(columns) * Double(frames)
+    return Double(length) * 8 >= pixels * Double(3 * bits)
+  }
+
   /// The DICOM attribute Rescale Type in capitals, or nil if it is absent. It names the unit of the
   /// pixel values after slope and intercept are applied. Each spelling of Hounsfield units becomes
   /// "HU".

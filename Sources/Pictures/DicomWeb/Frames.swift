@@ -74,12 +74,13 @@ public struct Frames: Sendable {
 
 extension DataSet {
   /// Changes Planar Configuration, High Bit and Photometric Interpretation so that they describe
-  /// the frames after decompression. Does nothing unless the transfer syntax `syntax` is a
-  /// compression of frames that SFMedIR can decode.
+  /// the frames after decompression, if SFMedIR can decode the transfer syntax `syntax`. Frames
+  /// that are stored uncompressed only get the true name of their colour model.
   ///
   /// The new values also hold if a client decodes the frames itself, because a compressed frame
   /// states its own subsampling and colour transform.
   public mutating func describeFrames(storedIn syntax: String) {
+    if lacksStatedSubsampling() { set(.photometricInterpretation, "YBR_FULL") }
     guard FrameCodec(syntax) != nil else { return }
     if integer(.planarConfiguration) == 1 { set(.planarConfiguration, 0) }
     if let bits = integer(.bitsStored), bits > 0, integer(.highBit) != nil {

@@ -13,6 +13,7 @@ extension FileMetadata {
 extension FormsRenewed: TypedValue {
   public static let rowType = RowType(13, of: FormsRenewed.self, history: .none)
 
-  /// The token of a series without outdated forms. A new series has it in its derived row.
-  package static let mark = rowType.mark(ofVersion: Int(Pseudonymiser.rules))
+  /// The token of a series without outdated forms, and without a check that has misread its
+  /// colours. A new series has it in its derived row.
+  package static let mark = rowType.mark(ofVersion: 2)
 }

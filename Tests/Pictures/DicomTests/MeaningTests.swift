@@ -224,4 +224,27 @@ func sharedForm(
       #expect(try !cleaned(Array(header[..<count])).joined().contains("QUIST"))
     }
   }
+
+  @Test(arguments: [(16, "YBR_FULL_422"), (24, "YBR_FULL")])
+  func theLengthOfThePixelsSaysWhetherColoursAreSubsampled(count: Int, model: String) async throws {
+    let pixels = (0..<count).map { UInt8($0) }
+    func colour(_ set: inout DataSet) {
+      set.set(.samplesPerPixel, 3)
+      set.set(.bitsAllocated, 8)
+      set.set(.numberOfFrames, 2)
+      set.set(.photometricInterpretation, "YBR_FULL_422")
+      set.set(.pixelData, bytes: pixels)
+      set[DicomTag(0xFFFC, 0xFFFC, .ob)] = nil
+    }
+    let form = try sharedForm(TransferSyntax.explicitLittleEndian, colour)
+    #expect(form.string(.photometricInterpretation) == model)
+    #expect(form.bytes(.pixelData) == pixels[...])
+    let file = slice(change: colour)
+    #expect(try DicomObject(prefix: file).dataSet.lacksStatedSubsampling() == (count == 24))
+    let read: FrameLocator.Read = { Array(file[$0]) }
+    var locator = try await FrameLocator(fileBytes: file.count, read: read)
+    let second = try await locator?.file(ofFrame: 1, read: read)
+    #expect(try DicomObject(second ?? []).dataSet.bytes(.pixelData) == pixels[(count / 2)...])
+    #expect(throws: DicomError.truncated) { try DicomObject(Array(file.dropLast(4))) }
+  }
 }

@@ -136,7 +136,8 @@ import Testing
     file.samplesPerPixel = 3
     let rgb = [[255, 0, 0], [0, 255, 0], [0, 0, 255], [10, 20, 30]]
     let ybr = [[76, 85, 255], [150, 44, 21], [29, 255, 107], [18, 135, 122]]
-    for (photometric, pixels) in [("RGB", rgb), ("YBR_FULL", ybr)] {
+    // Decompressors leave the last name on pixels with three samples.
+    for (photometric, pixels) in [("RGB", rgb), ("YBR_FULL", ybr), ("YBR_FULL_422", ybr)] {
       file.photometric = photometric
       for planar in [0, 1] {
         file.planar = planar

@@ -139,4 +139,35 @@ import Testing
     #expect(pseudonyms[0] == usual && pseudonyms[2] == usual)
     #expect(pseudonyms[1] != usual && pseudonyms[3] == pseudonyms[1])
   }
+
+  @Test func aFormThatLacksAThirdOfItsPixelsIsWithdrawnAndFailsItsCheck() async throws {
+    var set = slice(1, [.modality: "US"])
+    set.set(.samplesPerPixel, 3)
+    set.set(.photometricInterpretation, "YBR_FULL_422")
+    let pixels = (0..<768).map { UInt8($0 % 251) }
+    set.set(.pixelData, bytes: pixels)
+    let original = set.file()
+    set.set(.pixelData, bytes: Array(pixels.prefix(512)))
+    let cut = set.file()
+    let object = try await TestObject(
+      [original], name: "a.dcm", into: "research", pseudonymises: false, isSynthetic: false
+    ) { file in
+      let remainder = try #require(Remainder.make(of: original, shared: []))
+      var form = try SharedForm(cut, remainder: remainder, of: original)
+      form.dicom = file.metadata.dicom
+      file.share(form, digest: sha256(cut), named: "old.dcm")
+    }
+    try await fixture.network.site().put(object)
+    try await renew()
+    #expect(try await !fixture.isShared(object.fileIDs[0].bytes))
+    let examiner = PixelExaminer(
+      keys: fixture.owner.keys, master: fixture.owner.master, seesText: true
+    ) { next in
+      let file = try await next()
+      #expect(file == nil)
+      return []
+    }
+    let found = try await examiner.examine(object.fileIDs)
+    #expect(found.files.first?.failure.contains("YBR_FULL") == true)
+  }
 }

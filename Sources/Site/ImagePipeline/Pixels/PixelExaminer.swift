@@ -167,7 +167,16 @@ package struct PixelExaminer: Sendable {
       return fetched
     }
     let whole = if let sealed { sealed } else { try await file.sealedContent(from: source) }
-    fetched.bytes = try await compute { try file.sharedContent(whole) }
+    let shared = try await compute { try file.sharedContent(whole) }
+    // No check can read such a form, but its receiver could put the true rows together again.
+    if header?.lacksStatedSubsampling() == true,
+      StoredPixels((try? DicomObject(shared))?.dataSet ?? DataSet())?.photometric == "YBR_FULL_422"
+    {
+      fetched.finding.failure =
+        "an earlier version has cut its pseudonymised form; upload a copy that says YBR_FULL"
+      return fetched
+    }
+    fetched.bytes = shared
     return fetched
   }
 }
