@@ -11,6 +11,7 @@ extension AllowList {
   private static let identifiers: Set<UInt32> = [0x0020_9056, 0x0048_0106]
   /// Image Type, Frame Type and Scan Options, into which devices write what they like.
   private static let openCodes: Set<UInt32> = [0x0008_0008, 0x0008_9007, 0x0018_0022]
+  private static let frameType = DicomTag(0x0008, 0x9007, .cs)
   private static let patientOrientation = DicomTag(0x0020, 0x0020, .cs)
   private static let acquisitionNumber = DicomTag(0x0020, 0x0012, .is)
   private static let protocolName = DicomTag(0x0018, 0x1030, .lo)
@@ -18,6 +19,8 @@ extension AllowList {
   private static let standardValues = Lexicon(
     [definedTerms, "MONOCHROME1 MONOCHROME2 YBR_FULL_422 00 01"]
       + ["ISO_10918_1 ISO_14495_1 ISO_15444_1 ISO_15444_15 ISO_18181_1"]
+      // The terms of makers in the enhanced objects of MR.
+      + ["ELLIPTICAL SMR_B1RMS SMR_BORELOCAL"]
   ).words
 
   func clean(_ text: String, _ tag: DicomTag, in set: DataSet) -> String {
@@ -52,29 +55,36 @@ extension AllowList {
     return isDescription || tag == .bodyPart ? "" : Self.removed
   }
 
-  /// Returns the values of a code string, each in its place, and empty if it is unknown. Returns
-  /// nil if the bytes are no code string.
-  func clean(codes bytes: ArraySlice<UInt8>, _ tag: DicomTag) -> String? {
+  /// Returns the values of a code string, each in its place. Returns nil if the bytes are no code
+  /// string.
+  ///
+  /// An unknown value gets a placeholder, because many code strings must have a value. It becomes
+  /// empty only in the lists whose places may be empty.
+  func clean(codes bytes: ArraySlice<UInt8>, _ tag: DicomTag, in set: DataSet) -> String? {
     let bytes = bytes.unpadded
     guard bytes.count <= 1024,
       bytes.allSatisfy({ $0.isCapital || $0.isDigit || " _-/\\".utf8.contains($0) })
     else { return nil }
-    let codes = bytes.split(separator: 0x5C, omittingEmptySubsequences: false).map { code in
+    let isOpen = Self.openCodes.contains(tag.number)
+    let mayBeEmpty = isOpen && tag != Self.frameType && !set.isEnhanced
+    let unknown = mayBeEmpty ? "" : tag == .modality ? "OT" : Self.removed
+    let parts = bytes.split(separator: 0x5C, omittingEmptySubsequences: false)
+    let codes = parts.map { code -> String in
       let text = String(decoding: code.unpadded, as: UTF8.self)
       if Self.standardValues.contains(text) {
-        return Self.openCodes.contains(tag.number) && values.isName(text) ? "" : text
+        return isOpen && values.isName(text) ? unknown : text
       }
       if tag == Self.patientOrientation, text.count <= 3, text.allSatisfy("APRLHF".contains) {
         return text
       }
-      return check.admits(text, as: .code) ? text : ""
+      return text.isEmpty || check.admits(text, as: .code) ? text : unknown
     }
     let joined = codes.joined(separator: "\\")
     guard codes.count > 1, joined.utf8.contains(where: \.isDigit) else { return joined }
     // A date or an id may be spread over several values.
-    let phrase = Phrase(joined)
+    let phrase = Phrase(codes.map { $0 == unknown ? "" : $0 }.joined(separator: "\\"))
     guard phrase.hasDate || values.occur(inNumbersOf: phrase) else { return joined }
-    return codes.map { $0.utf8.contains(where: \.isDigit) ? "" : $0 }.joined(separator: "\\")
+    return codes.map { $0.utf8.contains(where: \.isDigit) ? unknown : $0 }.joined(separator: "\\")
   }
 
   private func clean(code text: String, _ tag: DicomTag, in set: DataSet) -> String {
@@ -106,6 +116,16 @@ extension AllowList {
     // A long series counts its instances that far.
     let isCounter = tag == .instanceNumber && whole < 1_000_000
     return !isCounter && TrueDays.mayBeDate(whole) ? "" : nil
+  }
+
+  /// Fills the emptied attributes that are optional in other objects, but required in enhanced
+  /// ones.
+  static func fillRequired(in clean: inout DataSet) {
+    guard clean.isEnhanced else { return }
+    for (tag, dummy) in [(DicomTag(0x0008, 0x0033, .tm), "000000"), (DicomTag.instanceNumber, "0")]
+    where clean[tag] != nil && clean.string(tag) == nil {
+      clean.set(tag, dummy)
+    }
   }
 
   // MARK: Dates and times
@@ -142,4 +162,9 @@ extension AllowList {
     let shown = fraction.map { String(decoding: $0, as: UTF8.self) } ?? ""
     return (3600 * parts[0] + 60 * parts[1] + parts[2], shown.isEmpty ? "" : "." + shown)
   }
+}
+
+extension DataSet {
+  /// Whether the object describes its frames in functional groups.
+  fileprivate var isEnhanced: Bool { self[.sharedGroups] != nil || self[.frameGroups] != nil }
 }

@@ -97,7 +97,7 @@ struct AllowList {
       if text.utf8.contains(where: { $0 >= 0x80 }) { needsUnicode = true }
       result.set(tag, text)
     case (.keep, .bytes(let bytes)) where vr == .cs:
-      if let codes = clean(codes: bytes, tag) { result.set(tag, codes) }
+      if let codes = clean(codes: bytes, tag, in: set) { result.set(tag, codes) }
     case (.keep, .bytes(let bytes)):
       if let number = renumbered(tag, in: set) { return result.set(tag, number) }
       copy(bytes, tag, of: set, to: &result)

@@ -45,6 +45,7 @@ public struct Pseudonymiser: Sendable {
     var list = AllowList(for: original, values, self)
     var clean = try list.apply(to: object.dataSet)
     if Self.losesOrderOfFrames(object.dataSet, in: clean) { throw .needs(.orderOfFrames) }
+    AllowList.fillRequired(in: &clean)
     if list.needsUnicode { clean.set(.characterSet, "ISO_IR 192") }
     addPseudonyms(of: original, to: &clean)
     Self.nameMethods(in: &clean, withPrivate: list.hasPrivate)

@@ -247,4 +247,19 @@ func sharedForm(
     #expect(try DicomObject(second ?? []).dataSet.bytes(.pixelData) == pixels[(count / 2)...])
     #expect(throws: DicomError.truncated) { try DicomObject(Array(file.dropLast(4))) }
   }
+
+  @Test func whatAnEnhancedObjectRequiresIsNeverEmpty() throws {
+    let coverage = DicomTag(0x0018, 0x9094, .cs)
+    let definition = DicomTag(0x0018, 0x9179, .cs)
+    let contentTime = DicomTag(0x0008, 0x0033, .tm)
+    let form = try sharedForm {
+      $0.set(coverage, "QUIST")
+      $0.set(.imageType, "ORIGINAL\\PRIMARY\\QUIST\\NONE")
+      $0.set(contentTime, "101500")
+      $0.set(.sharedGroups, items: [DataSet([definition: "SMR_BORELOCAL"])])
+    }
+    #expect(form.string(coverage) == "REMOVED" && form.string(contentTime) == "000000")
+    #expect(form.string(.imageType) == "ORIGINAL\\PRIMARY\\REMOVED\\NONE")
+    #expect(form.items(.sharedGroups).first?.string(definition) == "SMR_BORELOCAL")
+  }
 }
