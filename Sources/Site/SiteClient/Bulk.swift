@@ -54,25 +54,6 @@ extension ClientCall {
     return header
   }
 
-  /// Passes exactly `count` raw bytes of the reply to `write`, and ends the call.
-  package func relay(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
-    defer { cancel() }
-    try await copy(count: count, to: write)
-    // Otherwise the audit would record a cancelled call.
-    _ = try? await receive()
-  }
-
-  /// Returns exactly `count` raw bytes of the reply, and ends the call. They must fit into memory.
-  package func collect(count: UInt64) async throws -> [UInt8] {
-    defer { cancel() }
-    return try await withTaskExecutorPreference(executor) {
-      let bytes = try await receiveBulk(count: count, maximum: .max)
-      // Otherwise the audit would record a cancelled call.
-      _ = try? await receive()
-      return bytes
-    }
-  }
-
   /// Passes exactly `count` raw bytes of the reply to `write`, and leaves the call open.
   package func copy(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
     var left = count

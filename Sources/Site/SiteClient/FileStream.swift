@@ -42,7 +42,7 @@ package final class FileStream: @unchecked Sendable {
   @discardableResult package func next() async throws -> GetFileHeader {
     let wanted = rest
     guard let file = rest.popFirst() else { preconditionFailure("there is no further file") }
-    var header = leftBytes == 0 ? try? await call?.receiveMessage() : nil
+    var header = leftBytes == 0 ? try? await call?.nextHeader() : nil
     if header?.fileID != file.id.bytes {
       call.take()?.cancel()
       let ids = wanted.prefix(Self.filesPerCall).prefix { $0.converts == file.converts }.map(
@@ -61,7 +61,7 @@ package final class FileStream: @unchecked Sendable {
   /// Waits until the user's daemon has ended the RPC that sent the files, provided that all of them
   /// were read. Without this wait, the audit journal would record that RPC as cancelled.
   package func finish() async {
-    if rest.isEmpty, leftBytes == 0 { _ = try? await call?.receive() }
+    if rest.isEmpty, leftBytes == 0 { try? await call?.finish() }
   }
 
   /// Returns the next `count` bytes of the present file without consuming them. Returns fewer only
@@ -69,12 +69,12 @@ package final class FileStream: @unchecked Sendable {
   package func peek(_ count: Int) async throws -> [UInt8] {
     // A small rest arrives in one array, without a copy.
     if buffer.isEmpty, count > 0, leftBytes <= Self.pieceBytes, let call {
-      buffer = try await call.receiveBulk(count: leftBytes, maximum: .max)[...]
+      buffer = try await call.rest(count: leftBytes)[...]
     }
     while buffer.count < min(UInt64(count), leftBytes) {
-      guard case .bulk(let piece)? = try await call?.receive(),
-        buffer.count + piece.count <= leftBytes
-      else { throw RPCError(.dataLoss, "the file does not have its announced size") }
+      guard let piece = try await call?.piece(of: leftBytes - UInt64(buffer.count)) else {
+        throw RPCError(.dataLoss, "the file does not have its announced size")
+      }
       if buffer.isEmpty {
         buffer = piece[...]
       } else {

@@ -13,6 +13,8 @@ package struct HeaderReader: Sendable {
   private var ids: ArraySlice<FileID>
   private var call: ClientCall<GetHeadersRequest, GetFileHeader>?
   private var next: GetFileHeader?
+  /// The ids from the first one of the present call on.
+  private var asked: ArraySlice<FileID> = []
 
   private static let idsPerCall = 1000
   /// The most unreadable files that are skipped. More are an outage, which must not look like an
@@ -31,21 +33,39 @@ package struct HeaderReader: Sendable {
     try await advance()
   }
 
-  /// Calls `take` with the id and the parsed attributes of each file.
+  /// Calls `take` once with the id and the parsed attributes of each file. If a call breaks off, as
+  /// it does when `take` waits long, it is made again.
   package func read(_ take: (_ id: FileID, DicomObject) async throws -> Void) async throws {
     var rest = self
     defer { rest.call?.cancel() }
-    while let header = rest.next, let call = rest.call {
+    var taken: Set<[UInt8]> = []
+    var takenBefore = 0
+    while true {
+      do { return try await rest.read(besides: &taken, take) } catch let error as RPCError
+        where error.isInterruption && taken.count > takenBefore
+      {
+        takenBefore = taken.count
+        rest.call.take()?.cancel()
+        rest.ids = rest.asked
+        try await rest.advance()
+      }
+    }
+  }
+
+  private mutating func read(
+    besides taken: inout Set<[UInt8]>, _ take: (_ id: FileID, DicomObject) async throws -> Void
+  ) async throws {
+    while let header = next, let call {
       // Parsed attributes and their JSON take far more memory than their bytes.
       let memory = try await library.memory.enter(
         sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: library.site.person)
       defer { memory.leave() }
       let bytes = try await call.receiveBulk(
         count: header.fileBytes, maximum: FileMetadata.maximumHeaderBytes)
-      if let object = try? DicomObject(prefix: bytes) {
+      if taken.insert(header.fileID).inserted, let object = try? DicomObject(prefix: bytes) {
         try await take(FileID(received: header.fileID), object)
       }
-      try await rest.advance()
+      try await advance()
     }
   }
 
@@ -80,6 +100,7 @@ package struct HeaderReader: Sendable {
     while next == nil, !ids.isEmpty {
       let request = GetHeadersRequest(
         fileIDs: ids.prefix(Self.idsPerCall).map(\.bytes), wholeSeries: wholeSeries)
+      asked = ids
       ids = ids.dropFirst(Self.idsPerCall)
       (call, next) = try await library.site.stream(
         ImageUserMethods.getHeaders, request, seconds: 600

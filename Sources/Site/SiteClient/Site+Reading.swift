@@ -6,7 +6,9 @@ import SiteMessages
 
 /// Reading files and frames, and searching by a picture.
 extension Site {
-  package typealias FileCall = ClientCall<GetFileRequest, GetFileHeader>
+  package typealias FileCall = ResumingCall<GetFileRequest, GetFileHeader>
+  package typealias FrameCall = ResumingCall<GetFrameRequest, FrameReply>
+  package typealias PixelsCall = ResumingCall<GetPixelsRequest, PixelsHeader>
   package typealias SearchCall = ClientCall<QueryImagesHeader, QueryReply>
 
   private static let maximumSummaryBytes = 16 << 20
@@ -21,55 +23,62 @@ extension Site {
 
   /// Starts to fetch files, and returns the call and the first header. That file's bytes follow.
   package func file(_ request: GetFileRequest) async throws -> (FileCall, GetFileHeader) {
-    try await stream(
-      ImageUserMethods.getFile, stated(request), seconds: CallTimeouts.longestSeconds
-    ) { ($0, try await $0.header(of: request.fileID)) }
+    let all = stated(request)
+    let call = try await FileCall(
+      isSameItem: { $0.announcesSameBytes(as: $1) },
+      open: { item in
+        var rest = all
+        if item > 0 {
+          rest.fileID = all.furtherIDs.dropFirst(item - 1).first ?? []
+          rest.furtherIDs = Array(all.furtherIDs.dropFirst(item))
+        }
+        let id = rest.fileID
+        return try await stream(
+          ImageUserMethods.getFile, rest, seconds: CallTimeouts.longestSeconds
+        ) { ($0, try await $0.header(of: id)) }
+      })
+    return (call, call.header)
   }
 
-  /// Fetches one file, and passes each of its pieces to `write` once, also if another daemon takes
-  /// over. `write` must throw no `RPCError`, which would count as a failure of this call.
+  /// Fetches one file, and passes each of its pieces to `write` once, also if `write` is slow or
+  /// another daemon takes over.
   package func download(
     _ request: GetFileRequest, _ write: (GetFileHeader, [UInt8]) async throws -> Void
   ) async throws -> GetFileHeader {
-    var writtenBytes = 0
-    return try await stream(
-      ImageUserMethods.getFile, stated(request), seconds: CallTimeouts.longestSeconds
-    ) { call in
-      let header = try await call.header(of: request.fileID)
-      var receivedBytes = 0
-      try await call.copy(count: header.fileBytes) { piece in
-        receivedBytes += piece.count
-        guard receivedBytes > writtenBytes else { return }
-        let new = Array(piece.suffix(receivedBytes - writtenBytes))
-        writtenBytes = receivedBytes
-        try await write(header, new)
-      }
-      // Wait for the end of the call: only then all shadows were valid.
-      guard try await call.receive() == nil else {
-        throw RPCError(.internalError, "got more data than announced")
-      }
-      return header
-    }
+    let (call, header) = try await file(request)
+    defer { call.cancel() }
+    try await call.copy(count: header.fileBytes) { try await write(header, $0) }
+    // Wait for the end of the call: only then all shadows were valid.
+    try await call.finish()
+    return header
   }
 
   /// Starts to fetch a rendered frame, and returns the call and the header. The bytes follow.
-  package func frame(_ request: GetFrameRequest) async throws -> (
-    ClientCall<GetFrameRequest, FrameReply>, FrameReply
-  ) {
-    var request = request
-    request.purpose = purpose
-    return try await stream(ImageUserMethods.getFrame, request, seconds: 600) {
-      ($0, try await $0.header())
-    }
+  package func frame(_ request: GetFrameRequest) async throws -> (FrameCall, FrameReply) {
+    let call = try await FrameCall(
+      isSameItem: { $0.encoded() == $1.encoded() },
+      open: { _ in
+        var stated = request
+        stated.purpose = purpose
+        return try await stream(ImageUserMethods.getFrame, stated, seconds: 600) {
+          ($0, try await $0.header())
+        }
+      })
+    return (call, call.header)
   }
 
   /// Starts to fetch the pixel data of frames, and returns the call and the first header.
-  package func pixels(_ request: GetPixelsRequest) async throws -> (
-    ClientCall<GetPixelsRequest, PixelsHeader>, PixelsHeader
-  ) {
-    try await stream(ImageUserMethods.getPixels, request, seconds: 600) {
-      ($0, try await $0.header())
-    }
+  package func pixels(_ request: GetPixelsRequest) async throws -> (PixelsCall, PixelsHeader) {
+    let call = try await PixelsCall(
+      isSameItem: { $0.encoded() == $1.encoded() },
+      open: { item in
+        var rest = request
+        rest.frameNumbers = Array(request.frameNumbers.dropFirst(item))
+        return try await stream(ImageUserMethods.getPixels, rest, seconds: 600) {
+          ($0, try await $0.header())
+        }
+      })
+    return (call, call.header)
   }
 
   // MARK: Searches
@@ -149,5 +158,12 @@ extension ClientCall where Reply == GetFileHeader {
       throw RPCError(.dataLoss, "the user's daemon has sent another file than \(id.hex)")
     }
     return header
+  }
+}
+
+extension GetFileHeader {
+  /// Whether both headers announce the same content. A painted copy changes with its boxes.
+  fileprivate func announcesSameBytes(as other: GetFileHeader) -> Bool {
+    fileBytes == other.fileBytes && metadata?.fileDigest == other.metadata?.fileDigest
   }
 }

@@ -4,6 +4,7 @@ import DicomWeb
 import HTTP
 import Messages
 import RPC
+import SiteClient
 import SiteMessages
 
 /// Sends the samples of a frame compressed, in a form that a browser unpacks quickly
@@ -30,9 +31,7 @@ struct PackedSamples {
   }
 
   /// Reads the samples from the call, and returns the answer.
-  func response(from call: ClientCall<GetFrameRequest, FrameReply>, _ context: RequestContext)
-    async throws -> HTTPResponse
-  {
+  func response(from call: Site.FrameCall, _ context: RequestContext) async throws -> HTTPResponse {
     defer { call.cancel() }
     let memory = try await context.web.slices.enter(
       sizeBytes: 3 * sizeBytes, for: context.site.person)

@@ -1,5 +1,4 @@
 import HTTP
-import RPC
 import SiteClient
 
 extension HTTPResponse {
@@ -8,7 +7,7 @@ extension HTTPResponse {
   static let largestCollectedBytes: UInt64 = 1 << 20
 }
 
-extension ClientCall {
+extension ResumingCall {
   /// Returns a body with the next `count` raw bytes of the reply, which end the call.
   func body(count: UInt64) async throws -> HTTPResponse.Body {
     guard count > HTTPResponse.largestCollectedBytes else {

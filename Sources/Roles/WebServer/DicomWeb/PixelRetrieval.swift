@@ -143,9 +143,7 @@ struct PixelRetrieval {
     }
   }
 
-  private typealias Opened = (
-    call: ClientCall<GetPixelsRequest, PixelsHeader>, header: PixelsHeader
-  )
+  private typealias Opened = (call: Site.PixelsCall, header: PixelsHeader)
 
   private func open(_ request: GetPixelsRequest, from start: Int) async throws -> Opened {
     var part = request
@@ -161,7 +159,7 @@ struct PixelRetrieval {
     defer { frame.call.cancel() }
     for (at, number) in request.frameNumbers.enumerated() {
       try await withTaskExecutorPreference(frame.call.executor) { try await take(frame, number) }
-      if let header = try await frame.call.receiveMessage() {
+      if let header = try await frame.call.nextHeader() {
         frame.header = header
       } else if at + 1 < request.frameNumbers.count {
         frame = try await open(request, from: at + 1)
