@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 from tqdm.auto import tqdm
 
-from sfmedir import _duplicates, _quality, _series, _volume
+from sfmedir import _duplicates, _omissions, _quality, _series, _volume
 from sfmedir._answers import Answers
 from sfmedir._datasets import Datasets
 from sfmedir._filters import as_query, warn_of_apart, warn_of_gaps
@@ -267,7 +267,8 @@ class Archive:
         """Writes the originals as patient/study/series/file into an empty folder.
 
         The id of a file means only that file. Returns the manifest.csv, which has the labels of
-        each file. Each file is compared with its SHA-256.
+        each file. Each file is compared with its SHA-256. A warning and `attrs["damaged"]` name
+        the files that the upload has called damaged.
 
         `pseudonymised` writes the form for researchers. `attrs["left_out"]` counts the others,
         `attrs["left_out_ids"]` names them, and `attrs["left_out_causes"]` says why for each id.
@@ -281,13 +282,15 @@ class Archive:
         folder.mkdir(0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryFile(dir=folder) as file:
             left_out = self._http.retrying(lambda: self._download(ids, pseudonymised, file))
-            zipfile.ZipFile(file).extractall(folder)
+            (packed := zipfile.ZipFile(file)).extractall(folder)
+            damaged = _omissions.warn_of_damage(packed)
         manifest = read_manifest(folder / "manifest.csv")
         for path, expected in manifest[manifest.problem == ""][["path", "sha256"]].values:
             if digest(folder / path) != expected:
                 raise Error(f"{folder / path} differs from the stored file.", 502)
         _warn("files are missing", dict(manifest[manifest.problem != ""][["id", "problem"]].values))
-        manifest.attrs.update(left_out=left_out, left_out_ids=[], left_out_causes={})
+        manifest.attrs.update(
+            left_out=left_out, left_out_ids=[], left_out_causes={}, damaged=damaged)
         if left_out:
             # The ZIP file is passed on, so it does not name these files.
             request = {"json": {"cases": ids}, "params": {"pseudonymised": True}}

@@ -11,6 +11,7 @@ from typing import Any
 import httpx
 import pandas as pd
 
+from sfmedir import _omissions
 from sfmedir._http import Connection, Error, checked
 
 LINK = ["id", "study_id", "recipient", "created_at", "ends_at", "wrong_codes", "locked"]
@@ -26,12 +27,14 @@ class Handover:
         """Writes cases of one person as a ZIP file with a DICOMDIR and index.html.
 
         The file is complete, or it is not written. `pseudonymised` warns of the files that it
-        leaves out.
+        leaves out. Another warning names the files that were stored with damage.
         """
         params = {"media": True, "pseudonymised": pseudonymised}
         fields = self._download(Path(file), params=params, json={"cases": self._ids(cases)})
         if count := int(fields.get("Left-Out-Files", 0)):
             warnings.warn(f"{count} files cannot be pseudonymised, and are left out", stacklevel=2)
+        with zipfile.ZipFile(file) as packed:
+            _omissions.warn_of_damage(packed)
         return Path(file)
 
     def pages(self, list_id: str, file: str | os.PathLike[str], notes: bool = False) -> Path:

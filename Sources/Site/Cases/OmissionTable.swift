@@ -2,7 +2,7 @@ import Base
 import Messages
 import SiteMessages
 
-/// Writes omissions.csv: the files that an export lacks or has painted (docs/formats/export.md).
+/// Writes omissions.csv: what an export lacks, or has painted or damaged (docs/formats/export.md).
 ///
 /// The table is passed on with the export. So it has only fixed texts, paths of the export and the
 /// archive's own ids, and not even those for withheld patients.
@@ -36,6 +36,14 @@ package struct OmissionTable {
     lines.append([
       "painted", "text", "1", file.fileID.hex, file.seriesID.hex, path,
       "Text in the pixels is painted out.",
+    ])
+  }
+
+  /// Adds a file that the export has, but that was damaged when it was stored.
+  package mutating func add(damaged file: FileEntry, at path: String) {
+    lines.append([
+      "damaged", "damaged", "1", file.fileID.hex, file.seriesID.hex, path,
+      "The file was damaged when the archive got it.",
     ])
   }
 

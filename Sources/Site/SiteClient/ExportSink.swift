@@ -12,7 +12,7 @@ package protocol ExportSink {
 
   /// Writes the tables, after all files.
   ///
-  /// - Parameter omissions: nil for an export of originals that lacks nothing.
+  /// - Parameter omissions: nil for an export of originals that lacks nothing, and has no damage.
   mutating func finish(manifest: [UInt8], omissions: [UInt8]?) async throws
 
   /// Passes on what a person must know about the manifest, if the destination can.
@@ -42,6 +42,8 @@ private struct Tables {
   var omissions = OmissionTable()
   /// The number of series that have left without one of their diagnoses.
   var lostDiagnoses = 0
+  /// The ids of the written files that were damaged when they were stored.
+  var damaged: [[UInt8]] = []
 
   mutating func noteLostDiagnoses(of page: [Export.Part], _ files: [FileEntry]) {
     let bySeries = Dictionary(grouping: files, by: \.seriesID)
@@ -90,6 +92,11 @@ extension Export {
     try await sink.finish(
       manifest: tables.manifest.bytes, omissions: hasTable ? tables.omissions.bytes : nil)
     for text in tables.manifest.remarks { sink.remark(text) }
+    if !tables.damaged.isEmpty {
+      sink.remark(
+        "the archive got \(SubjectLevel.file.text(count: tables.damaged.count)) damaged"
+          + " (\(ExportManifest.names(ofLeftOut: tables.damaged))); see \(OmissionTable.fileName)")
+    }
     if tables.lostDiagnoses > 0 {
       sink.remark(
         "left out: a diagnosis of \(tables.lostDiagnoses) series; 'sfmedir admin review' lists"
@@ -129,6 +136,9 @@ extension Export {
       case .written(let header) where header.isPainted:
         file.metadata?.fileDigest = header.metadata?.fileDigest ?? []
         tables.omissions.add(painted: file, at: placed[index].path)
+      case .written(let header) where header.metadata?.damage.isEmpty == false:
+        tables.damaged.append(file.fileID)
+        tables.omissions.add(damaged: file, at: placed[index].path)
       case .written: break
       }
       tables.manifest.add(file, in: files[index].row, path: placed[index].path, problem: problem)

@@ -150,4 +150,13 @@ import UserTestSupport
     #expect(sink.files.isEmpty && sink.manifest.contains("no longer available"))
     await fixture.stop()
   }
+
+  @Test func anExportNamesAFileThatWasStoredWithDamage() async throws {
+    let id = try await fixture.store(Array(slice(9).file().dropLast(100)))
+    let site = try commandLine()
+    var sink = MemorySink(interlude: {})
+    try await Export(.ids([id.bytes]), pseudonymised: false, at: site).write(to: &sink, from: site)
+    #expect(sink.files.count == 1 && sink.omissions.contains("damaged,damaged,1,\(id.bytes.hex)"))
+    await fixture.stop()
+  }
 }

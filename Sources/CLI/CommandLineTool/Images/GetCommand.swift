@@ -128,6 +128,7 @@ struct GetCommand: ClusterCommand {
         Self.line(
           of: FileEntry(fileID: id.bytes, site: header.site, metadata: header.metadata), at: path)
       )
+      Self.remark(onDamageOf: header.metadata, named: id.shortID, output)
       if path != "-" {
         output.print("\(printable(path)): \(Units.bytes(header.fileBytes)), SHA-256 verified")
       }
@@ -160,6 +161,9 @@ struct GetCommand: ClusterCommand {
       output.emit(line)
     }
     progress.end()
+    for file in files {
+      Self.remark(onDamageOf: file.metadata, named: file.fileID.shortID, output)
+    }
     output.fail(items: failures)
     let counts = SubjectCounts(of: written)
     var summary: JSONObject = [
@@ -169,6 +173,11 @@ struct GetCommand: ClusterCommand {
     output.emit(summary)
     if counts.files > 0 { output.print("\(printable(folder)): \(counts.text), SHA-256 verified") }
     return failures.isEmpty ? .success : .someFailed
+  }
+
+  private static func remark(onDamageOf file: FileMetadata?, named name: String, _ output: Output) {
+    guard let damage = file?.damage, !damage.isEmpty else { return }
+    output.remark("the archive got \(name) damaged: \(printable(damage))")
   }
 
   private static func name(of file: FileEntry) -> String {

@@ -220,6 +220,7 @@ package struct Media: BrowsableExport {
       let name = ExportManifest.name(of: header.metadata, or: "file")
       let place = path ?? "OTHER/\(otherFiles)-\(name)"
       if header.isPainted { omissions.add(painted: file, at: place) }
+      if isDamaged { omissions.add(damaged: file, at: place) }
       let sizeBytes = header.fileBytes - UInt64(newStart.replaces) + UInt64(newStart.bytes.count)
       try await zip.begin(place, sizeBytes: sizeBytes)
       if !newStart.bytes.isEmpty { try await zip.append(newStart.bytes) }
