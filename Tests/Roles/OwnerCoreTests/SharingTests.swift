@@ -265,4 +265,10 @@ import Testing
     try await fixture.withhold("17", false)
     #expect(try await !fixture.isShared(late))
   }
+
+  @Test func anObjectionNamesAPatientWhoseFilesAreAllRemoved() async throws {
+    try await fixture.remove(try await store(0, patient, into: "research"))
+    #expect(try await fixture.withhold("4711").outcomes[0].ids.count == 1)
+    #expect(try await fixture.withhold("4712").outcomes[0].ids.isEmpty)
+  }
 }

@@ -116,6 +116,10 @@ private struct ConsentChange {
       output.remark("\(name): \(printable(outcome.remark))")
     }
     if counts.files > 0 { return .success }
+    guard outcome.ids.isEmpty else {
+      output.remark("\(name): this covers removed files, also those that data sets keep")
+      return .success
+    }
     output.remark("\(name): this site has no file of that patient; check the id")
     if IDPrefix(target) != nil { output.remark(Targets.idAdvice) }
     return .notFound

@@ -166,8 +166,11 @@ struct Withholding {
       }
     }
     var seen: Set<ObjectID> = []
+    var patients: Set<PatientID> = []
     for consent in consents {
       let objects = objects(of: consent, draft)
+      // A data set or a hold may keep removed files, so their patients count too.
+      patients.formUnion(objects.map(\.lineage.patient))
       files += objects.filter { seen.insert($0.id).inserted }.flatMap(draft.visibleFiles)
       draft.context.audit(
         detail: "\(request.withheld ? "withheld" : "released") patient \(consent.token)")
@@ -181,7 +184,7 @@ struct Withholding {
     }
     draft.context.audit(files: files.map(\.file.fileID))
     outcome.counts = SubjectCounts(of: files)
-    outcome.ids = Set(files.map(\.object.lineage.patient)).sorted().prefix(16).map(\.bytes)
+    outcome.ids = patients.sorted().prefix(16).map(\.bytes)
     return outcome
   }
 
