@@ -58,4 +58,11 @@ import UserTestSupport
     #expect(error?.code == .permissionDenied)
     await fixture.stop()
   }
+
+  @Test func manyIDsThatNameNothingAreRefusedEarly() async throws {
+    let ids = (0..<5000).map { SeriesID(marking: sha256(Array("\($0)".utf8))).bytes }
+    let refusal = await #expect(throws: RPCError.self) { try await review(ids: ids) }
+    #expect(refusal?.message.contains("name nothing") == true)
+    await fixture.stop()
+  }
 }

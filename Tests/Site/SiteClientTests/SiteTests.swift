@@ -113,4 +113,20 @@ import Testing
     #expect(calls.allSatisfy { $0.command == site.command.bytes })
     await network.stop([server])
   }
+
+  @Test func aNameThatIsRepeatedIsLookedUpOnce() async throws {
+    let calls = Locked(0)
+    let owner = try network.serve(.imageOwner, "mo-3") { router in
+      router.streaming(ImageOwnerMethods.getPatients) { call in
+        _ = try await call.receiveMessage()
+        calls.withLock { $0 += 1 }
+        try await call.send(PatientReport(patientID: PatientID(marking: sha256([4])).bytes))
+      }
+    }.server
+    let channel = try network.channel(to: owner.address, of: .imageOwner, as: .web, "web-1")
+    let asking = Site((channel, channel), for: site.person, reason: nil)
+    _ = try await asking.patients.plan(merging: Array(repeating: "P-1", count: 999))
+    #expect(calls.withLock { $0 } == 2)
+    await network.stop([server, owner])
+  }
 }

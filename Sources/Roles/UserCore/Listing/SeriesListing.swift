@@ -178,7 +178,14 @@ package struct SeriesListing {
       try await scope.forEachSeries(of: subject) { own.append(($0, $1)) }
       return own
     }
+    var unknown = 0
     for try await (subject, own) in found {
+      // An unknown id can cost a call to the masters, and a review takes 50,000 ids.
+      if own.isEmpty { unknown += 1 }
+      guard unknown <= CatalogueView.maximumNamed + seen.count else {
+        throw RPCError(
+          .invalidArgument, "most of the ids name nothing; check that they are of this archive")
+      }
       rows += own.filter { seen.insert($0.number).inserted || subject.level == .file }
       if rows.count >= CatalogueView.pageRows { try await add(exchange(&rows, with: [])) }
     }

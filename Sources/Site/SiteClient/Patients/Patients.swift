@@ -80,7 +80,7 @@ package struct Patients: Sendable {
   private func resolve(_ names: [String]) async throws -> [NamedPatient] {
     // Each report has all studies of its patient, so the ids of studies share one question.
     var ids: [String: [UInt8]] = [:]
-    for name in names where names.count > 1 {
+    for name in names.distinct where names.count > 1 {
       guard let id = try await id(beginning: name), Subject(id)?.level == .study else { continue }
       ids[name] = id
     }
@@ -90,8 +90,8 @@ package struct Patients: Sendable {
         for study in report.studies { patients[study.studyID] = report }
       }
     }
-    var named: [NamedPatient] = []
-    for name in names {
+    var named: [String: NamedPatient] = [:]
+    for name in names where named[name.withoutOuterBlanks] == nil {
       let found =
         if let id = ids[name], let report = patients[id] {
           [NamedPatient(report, studies: [id])]
@@ -100,9 +100,9 @@ package struct Patients: Sendable {
         }
       guard found.contains(where: { isShown($0.report) }) else { throw Self.unknown(name) }
       guard found.count == 1 else { throw ambiguous(name, found.map(\.report)) }
-      named += found
+      named[name.withoutOuterBlanks] = found[0]
     }
-    return named
+    return names.compactMap { named[$0.withoutOuterBlanks] }
   }
 
   /// Returns each patient once. A text can be one's Patient ID and another's accession number.
