@@ -66,6 +66,8 @@ public struct Enrollment: CertificateSource {
       guard let session = store.session else {
         return try await renew(stored, timeout: Self.callTimeout)
       }
+      // A login cannot help while the clock is behind.
+      if now < stored.certificate.startsAt { try stored.nodeIdentity.checkValidity(at: now) }
       session.end()
       throw .loginNeeded
     }

@@ -54,6 +54,19 @@ public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible
     }
   }
 
+  /// Whether a certificate is not valid at this machine's time, so that a clock is probably wrong.
+  public var suggestsWrongClock: Bool {
+    switch self {
+    case .outOfTime: true
+    // These are the words of OpenSSL about the certificate of the KCE.
+    case .refused(_, let error):
+      ["certificate is not yet valid", "certificate has expired"].contains {
+        error.message.contains($0)
+      }
+    default: false
+    }
+  }
+
   public var rpcError: RPCError {
     switch self {
     case .file, .invalidName, .malformedJoinFile, .wrongJoinFile:

@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Foundation
 import Glibc
 import RPC
@@ -108,5 +109,11 @@ import Testing
       #expect(status(name) == .configuration)
     }
     #expect(status("none.toml") == .notFound)
+  }
+
+  @Test func aCertificateThatIsNotValidYetPointsToTheClock() {
+    let early = RPCError(.unauthenticated, "certificate refused: certificate is not yet valid")
+    let advice = ClusterConnection.failure(.refused(operation: "renew", early)).advice
+    #expect(advice.contains("clock") && !advice.contains("join file"))
   }
 }

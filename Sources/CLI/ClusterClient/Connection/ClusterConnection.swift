@@ -77,6 +77,13 @@ package final class ClusterConnection: Sendable {
   /// Converts an error of joining or logging in to a failure with advice for the person.
   package static func failure(_ error: EnrollmentError) -> CommandFailure {
     var failure = CommandFailure(error.rpcError, during: "your identity")
+    if error.suggestsWrongClock {
+      failure.status = .notPermitted
+      failure.advice =
+        "this machine's clock says \(timeText(Runtime.clock.wallTime())); set it, or that of the"
+        + " key control entity, and then run 'sfmedir login'"
+      return failure
+    }
     guard !failure.isUnanswered || error.rpcError.code == .failedPrecondition else {
       return failure
     }

@@ -109,6 +109,9 @@ struct FindingsCommand: ClusterCommand {
       output.print(printable(name == nil ? card.headline : "\(card.kind):"))
       if !card.findings.isEmpty { output.print(card.table) }
     }
+    if name == nil, reply.cards.isEmpty {
+      output.print("no findings are learned yet; that needs pictures with reports, and an encoder")
+    }
     for line in reply.stateLines { output.print(printable(line)) }
     output.emit([
       "type": "summary", "learning": .bool(reply.isLearning), "obstacle": .string(reply.obstacle),

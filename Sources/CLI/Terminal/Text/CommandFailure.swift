@@ -143,7 +143,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     case .unauthenticated:
       return
         "the certificates do not match; check 'cluster', the addresses and the identity in "
-        + "the configuration"
+        + "the configuration, and this machine's clock"
     case .notFound: return "'sfmedir ls' shows what is stored; an id needs at least 12 digits"
     case .dataLoss: return "check the daemons' logs before you try again"
     case .unknown, .internalError: return "the called daemon's log has the details"
