@@ -267,8 +267,7 @@ class Archive:
         """Writes the originals as patient/study/series/file into an empty folder.
 
         The id of a file means only that file. Returns the manifest.csv, which has the labels of
-        each file. Each file is compared with its SHA-256. A warning and `attrs["damaged"]` name
-        the files that the upload has called damaged.
+        each file. Each is compared with its SHA-256. `attrs["damaged"]` names those stored damaged.
 
         `pseudonymised` writes the form for researchers. `attrs["left_out"]` counts the others,
         `attrs["left_out_ids"]` names them, and `attrs["left_out_causes"]` says why for each id.
@@ -289,15 +288,14 @@ class Archive:
             if digest(folder / path) != expected:
                 raise Error(f"{folder / path} differs from the stored file.", 502)
         _warn("files are missing", dict(manifest[manifest.problem != ""][["id", "problem"]].values))
-        manifest.attrs.update(
-            left_out=left_out, left_out_ids=[], left_out_causes={}, damaged=damaged)
+        manifest.attrs.update(left_out=left_out, left_out_ids=[], left_out_causes={})
+        manifest.attrs["damaged"] = damaged
         if left_out:
             # The ZIP file is passed on, so it does not name these files.
             request = {"json": {"cases": ids}, "params": {"pseudonymised": True}}
             plan = self._http.request("POST", "downloads", **request).json()
-            manifest.attrs["left_out_ids"] = plan["left_out_ids"]
-            causes = zip(plan["left_out_ids"], plan["left_out_causes"])
-            manifest.attrs["left_out_causes"] = dict(causes)
+            causes = dict(zip(plan["left_out_ids"], plan["left_out_causes"]))
+            manifest.attrs.update(left_out_ids=plan["left_out_ids"], left_out_causes=causes)
             warnings.warn(
                 f"{left_out} files cannot be pseudonymised, and are left out; "
                 'attrs["left_out_causes"] names them and says why', stacklevel=2)

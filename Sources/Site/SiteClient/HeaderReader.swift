@@ -40,10 +40,16 @@ package struct HeaderReader: Sendable {
     defer { rest.call?.cancel() }
     var taken: Set<[UInt8]> = []
     var takenBefore = 0
+    var isTaking = false
     while true {
-      do { return try await rest.read(besides: &taken, take) } catch let error as RPCError
-        where error.isInterruption && taken.count > takenBefore
-      {
+      do {
+        return try await rest.read(besides: &taken) { id, object in
+          isTaking = true
+          try await take(id, object)
+          isTaking = false
+        }
+      } catch let error as RPCError {
+        guard error.isInterruption, !isTaking, taken.count > takenBefore else { throw error }
         takenBefore = taken.count
         rest.call.take()?.cancel()
         rest.ids = rest.asked

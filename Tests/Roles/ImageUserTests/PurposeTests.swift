@@ -152,7 +152,7 @@ import UserTestSupport
   }
 
   @Test func anExportNamesAFileThatWasStoredWithDamage() async throws {
-    let id = try await fixture.store(Array(slice(9).file().dropLast(100)))
+    let id = try await fixture.store(Array(scan(9, patient: 4).dropLast(100)))
     let site = try commandLine()
     var sink = MemorySink(interlude: {})
     try await Export(.ids([id.bytes]), pseudonymised: false, at: site).write(to: &sink, from: site)

@@ -143,3 +143,12 @@ def test_an_export_has_the_labels_of_each_file(sites, lab):
 def test_an_export_keeps_the_ending_of_a_long_name(sites, lab):
     [file] = sites.upload({"long-" * 30 + ".jpg": _jpeg()})
     assert sites.lines("file", "export", lab.root / "out", file)[0]["path"].endswith(".jpg")
+
+
+def test_python_names_a_damaged_file_of_an_export(sites, lab):
+    [path] = sites.write({"cut.dcm": encoded(scan())[:-100]})
+    with pytest.raises(sfmedir.IncompleteUpload) as upload:
+        sites.python.upload(path)
+    [file] = upload.value.table.id
+    with pytest.warns(UserWarning, match=f"damaged.*{file}"):
+        assert list(sites.python.export(file, lab.root / "damaged").attrs["damaged"]) == [file]
