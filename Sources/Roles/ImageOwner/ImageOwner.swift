@@ -14,6 +14,7 @@ import OwnerReports
 import OwnerRetention
 import OwnerSenders
 import OwnerTraining
+import OwnerTransfer
 import OwnerUpkeep
 import PictureReading
 import RPC
@@ -48,6 +49,7 @@ public final class ImageOwner: Sendable {
       PixelFeature(core, detector: textDetector), ReportFeature(core), PatientFeature(core),
       ModelFeature(core), HistoryFeature(core), SenderFeature(core),
       TrainingFeature(core, approval: headApproval),
+      TransferFeature(core, importers: []),
     ]
     jobs = core.makeQueue()
     status = NodeStatus(

@@ -61,8 +61,9 @@ struct DatasetService {
       found = try await store.set(named: name, version: version)
     } else {
       let all = try await store.all().filter(sees)
-      let cited = all.filter {
-        name.count >= 12 && ($0.id.hex == name || $0.digest.hex.hasPrefix(name))
+      let cited = all.filter { set in
+        let isCited = ([set.digest] + set.formerDigests).contains { $0.hex.hasPrefix(name) }
+        return name.count >= 12 && (set.id.hex == name || isCited)
       }
       let named = all.contains { $0.name == name } ? all.filter { $0.name == name } : cited
       found = named.last { $0.deletedAtMilliseconds == 0 } ?? named.last

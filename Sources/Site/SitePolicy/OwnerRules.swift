@@ -34,6 +34,16 @@ extension MethodRule {
     .init(
       ImageOwnerMethods.importKeptOut, [.uploader], and: [.admin],
       .init("imported erasures", .security)),
+    .init(
+      ImageOwnerMethods.exportAttachments, [.uploader], and: [.admin],
+      .init("exported attachments", .security)),
+    .init(
+      ImageOwnerMethods.exportRemovedFile, [.uploader], and: [.admin, .reader],
+      .init("exported a removed file", .read)),
+    .init(
+      ImageOwnerMethods.importAttachments, [.uploader], and: [.admin],
+      .init("imported attachments", .security)),
+    .init(ImageOwnerMethods.finishImport, [.uploader], .init("finished an import", .updated)),
     .init(ImageOwnerMethods.checkBarred, [.uploader, .gateway], .init("checked", .query)),
     .init(ImageOwnerMethods.compareStudies, [.uploader, .gateway], .init("checked", .query)),
     .init(ImageOwnerMethods.checkSpool, [.gateway], .init("checked", .query)),

@@ -71,6 +71,7 @@ import Testing
     uploader: DiscardRefused ComparePacs SendInstance
     uploader: Move ListObjections ListEntries ReadReport ListWaitingReports
     uploader: ExportKeptOut ImportKeptOut ExportLists ImportList
+    uploader: ExportAttachments ExportRemovedFile ImportAttachments FinishImport
     uploader admin operator: OwnerStatus GatewayStatus
     uploader admin: RetryRefused
     uploader: ImageOwner/CompleteID
@@ -123,9 +124,10 @@ import Testing
     #expect(
       names == [
         [.admin]: [
-          "ExportHolds", "ExportKeptOut", "ExportLists", "ImportHold", "ImportKeptOut",
-          "ImportList", "ImportRule",
+          "ExportAttachments", "ExportHolds", "ExportKeptOut", "ExportLists", "ImportAttachments",
+          "ImportHold", "ImportKeptOut", "ImportList", "ImportRule",
         ],
+        [.admin, .reader]: ["ExportRemovedFile"],
         [.reader]: ["DecideReview", "ListReviewEvents", "ListReviewGroups", "ListReviewPictures"],
       ])
   }

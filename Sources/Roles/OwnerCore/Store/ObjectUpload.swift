@@ -125,6 +125,9 @@ struct ObjectUpload {
     }
     placement.derive(from: new.map(\.file))
     try await rule.admit(new.map(\.file))
+    if new.contains(where: \.slot.header.awaitsProtections) {
+      try await draft.editDoubts(of: placement.lineage.study) { $0.raise(.unfinishedImport) }
+    }
     try await DiagnosisSharing(draft: draft).settleChanges()
     guard files.count == 1 || committer.fitsObject(draft) else { throw TooManyRows() }
     let namesake = try await draft.namesake(for: new[0].file.metadata, in: placement.lineage)

@@ -1,11 +1,10 @@
 import ImagePipeline
 import Messages
-import OwnerCore
 import RPC
 
 extension Owner {
   /// Returns the whole text of a label that has only the beginning of its report.
-  func text(ofReport label: Label, _ context: CallContext) async throws -> String {
+  package func text(ofReport label: Label, _ context: CallContext) async throws -> String {
     let parts = try await rows.rows(ofReport: label, context)
     let ring = await keys.ring(opening: parts, at: identity.site)
     let cipher = RowCipher(site: identity.site, keys: ring)
