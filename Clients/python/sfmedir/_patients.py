@@ -13,6 +13,8 @@ STUDY = ["study_id", "date", "modalities", "description", "accession", "series",
 STUDY_COLUMNS = ["patient_id", *TRAITS, *STUDY, "stated_patient", "stated_name", "holds"]
 DOUBT_COLUMNS = ["reason", "text", "patient_id", *TRAITS]
 DOUBT_COLUMNS += [f"other_{key}" for key in ["patient_id", *TRAITS]] + ["to_merge", "to_split"]
+STUDY_DOUBT_COLUMNS = ["study_id", "reason", "text", "advice", "answers", "waiting", "patient_id"]
+STUDY_DOUBT_COLUMNS += [*TRAITS, "other_study_id", "other_patient_id"]
 
 Names = str | Iterable[str]
 
@@ -47,6 +49,27 @@ class Patients:
         table = pd.DataFrame([_doubt(one) for one in answer["doubts"]], columns=DOUBT_COLUMNS)
         table.attrs["withheld"] = answer["withheld"]
         return table
+
+    def studies_in_doubt(self) -> pd.DataFrame:
+        """A row for each doubt about a study. Answer one with `decide`.
+
+        `waiting` has the reports and diagnoses that wait for the decision.
+        """
+        answer = self._json("GET", "doubts")
+        rows = [_study_doubt(one) for one in answer["studies"]]
+        table = pd.DataFrame(rows, columns=STUDY_DOUBT_COLUMNS)
+        table.attrs["withheld"] = answer["withheld"]
+        return table
+
+    def decide(self, *studies: Names, answer: str, preview: bool = False) -> pd.DataFrame:
+        """Answers the doubts about studies.
+
+        "confirm" says that a study is right as it is filed. "accept" and "reject" say whether the
+        waiting reports and diagnoses belong to it.
+        """
+        if answer not in ("confirm", "accept", "reject"):
+            raise ValueError("the answer must be 'confirm', 'accept' or 'reject'")
+        return self._change(answer, studies, preview)
 
     def merge(self, *patients: Names, preview: bool = False) -> pd.DataFrame:
         """Says that the patients are one person, who keeps the first one's id.
@@ -108,3 +131,8 @@ def _doubt(doubt: dict[str, Any]) -> dict[str, Any]:
         other = next(leaving, {})
     others = {f"other_{key}": other.get(key, "") for key in ["patient_id", *TRAITS]}
     return {**first, **doubt, **others, "to_merge": doubt["merge"], "to_split": doubt["split"]}
+
+
+def _study_doubt(doubt: dict[str, Any]) -> dict[str, Any]:
+    own, *others = doubt["patients"]
+    return {**own, **doubt, "other_patient_id": others[0]["patient_id"] if others else ""}

@@ -16,7 +16,7 @@ from sfmedir._http import Connection, Error
 
 FIRST_COLUMNS = [
     "query", "rank", "group", "clause", "reason", "likeness", "similarity", "id", "diagnosis",
-    "clauses", "verdicts"]
+    "clauses", "verdicts", "in_doubt"]
 # Those of a table without rows, so that code for results also runs on none.
 EMPTY_COLUMNS = [
     *FIRST_COLUMNS, "patient", "age", "sex", "date", "modality", "plane", "body_part", "accession",
@@ -78,10 +78,15 @@ def _text(value: Any) -> str:
 
 
 def case_table(cases: Iterable[dict[str, Any]], preview, attributes: Iterable[str] = ()) -> Cases:
-    """Each label is a column. One with the name of another column gets the prefix "label_"."""
+    """Each label is a column. One with the name of another column gets the prefix "label_".
+
+    If a study is in doubt, the column `in_doubt` has the reason.
+    """
     rows = []
     for case in cases:
         fields = {key: value for key, value in case.items() if key != "labels"}
+        if doubts := fields.pop("doubts", None):
+            fields["in_doubt"] = " ".join(one["text"] for one in doubts)
         labels = {
             f"label_{key}" if key in fields else key: value
             for key, value in case["labels"].items() if key != "patient"}

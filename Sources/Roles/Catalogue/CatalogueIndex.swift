@@ -174,7 +174,7 @@ package actor CatalogueIndex {
     if old != nil || record == nil { (engine as? PostgreSQLEngine)?.noteRemoval(of: id) }
     let before = progress.counts
     let series = try old.flatMap { try catalogue.remove(id, $0, from: &progress.counts) }
-    defer { progress.noteChange(inSeries: series, since: before) }
+    defer { progress.noteChange(to: opened, inSeries: series, since: before) }
     var labels: [UInt16: [Label]] = [:]
     if let opened, var entry = try insert(opened, digest: digest ?? 0, labels: &labels) {
       // A damaged record must neither raise the known versions nor make the index forget them.

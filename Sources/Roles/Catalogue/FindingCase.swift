@@ -34,7 +34,7 @@ package struct FindingCase: Sendable {
   fileprivate init?(_ row: any SQLRow) {
     guard let series = try? SeriesEntry(decoding: row.blob(3)),
       let file = try? FileEntry(decoding: row.blob(5)),
-      case .success = Gate.decide(Gate.Case(file.metadata, isWithheld: file.withheld), for: .site)
+      case .success = Gate.decide(Gate.Case(listed: file), for: .site)
     else { return nil }
     mark = Mark(number: UInt32(clamping: row.integer(0)), name: row.integer(1), files: series.files)
     position = row.integer(2)

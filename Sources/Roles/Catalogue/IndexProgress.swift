@@ -110,11 +110,14 @@ package struct IndexProgress: Codable, Sendable {
   /// Notes that an object has changed.
   ///
   /// - Parameters:
+  ///   - record: the object's new record, or nil if the object is gone.
   ///   - series: the number of the series that had the object, or nil for a new object.
   ///   - before: the counts before the change.
-  mutating func noteChange(inSeries series: UInt32?, since before: Counts) {
+  mutating func noteChange(to record: OpenedRecord?, inSeries series: UInt32?, since before: Counts)
+  {
+    let isInDoubt = record?.object.common.doubts.isEmpty == false
     let isLoss = counts.searchable < before.searchable || counts.withheld > before.withheld
-    labels.noteChange(losing: isLoss ? series : nil)
+    labels.noteChange(losing: isLoss || isInDoubt ? series : nil)
   }
 
   /// Advances the position by a message, and returns whether the message ends a listing.

@@ -7,7 +7,7 @@ import Words
 enum IndexSchema {
   /// The version of the tables and their contents. Raise it when they change, so that each version
   /// fills its own index.
-  private static let format = 16
+  private static let format = 17
 
   /// Returns a name that differs for indexes that the same records would fill differently.
   static func name(_ coding: Coding, _ lists: WordLists) -> String {

@@ -134,6 +134,8 @@ struct FileClasses: Equatable {
 extension CaseView {
   /// Whether the gate lets the site's own heads learn from this object.
   var teachesHeads: Bool {
-    (try? Gate.decide(Gate.Case(summary.common, isWithheld: isWithheld), for: .site).get()) != nil
+    var known = Gate.Case(summary.common, isWithheld: isWithheld)
+    known.doubts = doubts
+    return (try? Gate.decide(known, for: .site).get()) != nil
   }
 }

@@ -50,16 +50,6 @@ extension [CollectionRule] {
   package func accepted(for files: FileMetadata, in collection: String) -> Set<Gate.PixelRisk> {
     Set(filter { $0.collection == collection && $0.matches(files) }.flatMap(\.accepted))
   }
-
-  /// Asks the gate whether files may be in a collection that other sites can get. Nothing can paint
-  /// them there.
-  package func decide(
-    _ files: FileMetadata, pixels: Gate.Pixels = .unchecked, isWithheld: Bool, in collection: String
-  ) -> Result<Permit, Gate.Refusal> {
-    let known = Gate.Case(
-      files, isWithheld: isWithheld, pixels: pixels, accepted: accepted(for: files, in: collection))
-    return Gate.decide(known, for: .research)
-  }
 }
 
 extension Gate.Refusal {

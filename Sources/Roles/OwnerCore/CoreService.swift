@@ -10,7 +10,7 @@ package struct CoreService: OwnerFeature {
 
   package init(_ owner: Owner) { self.owner = owner }
 
-  package var commitRules: [any CommitRule] { [DiagnosisRule(), PatientRule()] }
+  package var commitRules: [any CommitRule] { [SettledDoubts(), DiagnosisRule(), PatientRule()] }
 
   package var carriers: [any AttachmentCarrier] {
     [ObjectionCarrier(), DoubtCarrier(), LabelCarrier()]

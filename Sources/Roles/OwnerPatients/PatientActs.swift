@@ -28,7 +28,7 @@ struct PatientActs {
       throw RPCError(
         .invalidArgument, "a change needs subjects; only a merge and a move have 'into'")
     }
-    let limit = [.split, .move].contains(act) ? PatientRegister.studiesAtOnce : patientsAtOnce
+    let limit = [.merge, .confirm].contains(act) ? patientsAtOnce : PatientRegister.studiesAtOnce
     guard request.subjects.count <= limit else {
       throw RPCError(
         .invalidArgument, "name at most \(limit) subjects at once, and the others afterwards")
@@ -46,6 +46,10 @@ struct PatientActs {
 
   private func plan(_ act: PatientAct, _ targets: [SubjectTarget]) async throws -> TargetOutcome {
     var named = try await TargetResolver(draft).resolve(targets, .samples).map { try $0.get() }
+    if act.answerName != nil {
+      return try await DoubtfulStudies(draft: draft)
+        .answer(act, for: studies(in: named).sorted(), as: command)
+    }
     let everyone = Set(named.joined().flatMap(patients)).sorted()
     try await register.load(everyone)
     try await register.loadObjects(of: everyone)
@@ -105,7 +109,7 @@ struct PatientActs {
 
   private func studies(in named: [[Subject]]) throws -> Set<StudyID> {
     guard named.joined().allSatisfy({ $0.level == .study }) else {
-      throw RPCError(.invalidArgument, "only whole studies get another patient; give their ids")
+      throw RPCError(.invalidArgument, "this decision is about whole studies; give their ids")
     }
     for subjects in named { _ = try patient(of: subjects) }
     return Set(named.joined().compactMap { StudyID($0.bytes) })

@@ -1,4 +1,5 @@
 import Cases
+import ImagePipeline
 import Jobs
 import OwnerCore
 import RPC
@@ -10,7 +11,14 @@ package struct PatientFeature: OwnerFeature {
 
   package init(_ owner: Owner) { self.owner = owner }
 
+  package var commitRules: [any CommitRule] { [FilingRule()] }
+
   package func register(on router: inout Router) {
+    router.streaming(ImageOwnerMethods.readWaitingStatements) { call in
+      try await owner.admitted(call.context) {
+        try await DoubtfulStudies.sendWaiting(call, at: owner)
+      }
+    }
     router.streaming(ImageOwnerMethods.getPatients) { call in
       try await owner.admitted(call.context) { try await PatientReports.answer(call, at: owner) }
     }
@@ -24,6 +32,15 @@ package struct PatientFeature: OwnerFeature {
   package func addJobs(to queue: JobQueue) {
     queue.add(Backfill.patients.job(at: owner))
     queue.add(ProposedSplits(owner: owner).job())
+    queue.add(Backfill.movedStudies.job(at: owner))
+  }
+
+  package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {
+    // The status must not wait for a slow master.
+    guard !status.master.isEmpty, let draft = try? Draft(at: owner, .background(seconds: 2)),
+      let count = try? await DoubtfulStudies(draft: draft).count()
+    else { return }
+    status.studiesInDoubt = UInt64(count)
   }
 
   package func purge() async throws {

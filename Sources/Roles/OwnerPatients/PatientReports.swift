@@ -15,6 +15,8 @@ struct PatientReports {
   /// The studies, series and files that the request names, by their studies.
   private var namedIDs: [StudyID: [[UInt8]]] = [:]
   private var sent: Set<PatientID> = []
+  /// The selected patients who have a study in doubt. Their reports always have their studies.
+  private var withDoubtfulStudies: Set<PatientID> = []
 
   private static let patientsAtOnce = 32
   /// The size of a report's studies above which they lose their texts, to fit one message.
@@ -41,7 +43,9 @@ struct PatientReports {
     switch request.selection {
     case .doubtful:
       try await draft.load([], .samples, typed: [PatientRegister.doubtMark])
-      return register.holders(of: PatientRegister.doubtMark).sorted()
+      let patients = try await DoubtfulStudies(draft: draft).all().values
+      withDoubtfulStudies = Set(patients.map(register.survivor))
+      return withDoubtfulStudies.union(register.holders(of: PatientRegister.doubtMark)).sorted()
         .filter { request.after.lexicographicallyPrecedes($0.bytes) }
     case .target(let target):
       subjects = try await TargetResolver(draft).resolve([target], .samples)[0].get()
@@ -71,17 +75,26 @@ struct PatientReports {
       if !request.withoutStudies { try await register.loadObjects(of: part.prefix(room)) }
       for id in part where room > 0 {
         let report = try await self.report(on: id, register)
-        let doubted = report.record?.doubtedPatients ?? []
-        if onlyDoubtful, report.record?.doubts.isEmpty != false || !register.hasStudies(id) {
-          continue
-        }
+        if onlyDoubtful, !report.hasDoubts || !register.hasStudies(id) { continue }
+        let doubted = request.withCandidates ? try await candidates(in: report, register) : []
         room -= 1
         if sent.insert(id).inserted { try await send(report) }
-        for other in doubted where request.withCandidates && sent.insert(other).inserted {
+        for other in doubted where sent.insert(other).inserted {
           try await send(try await self.report(on: other, register))
         }
       }
     }
+  }
+
+  /// Returns the stored patients whom the doubts of a report name.
+  private func candidates(in report: PatientReport, _ register: PatientRegister) async throws
+    -> [PatientID]
+  {
+    let named = report.studies.flatMap(\.doubts).compactMap { PatientID($0.otherPatient) }
+    try await register.load(named)
+    let others = named.map(register.survivor)
+    try await register.load(others)
+    return (report.record?.doubtedPatients ?? []) + others.filter(register.hasStudies)
   }
 
   private func send(_ report: PatientReport) async throws {
@@ -93,7 +106,8 @@ struct PatientReports {
     let draft = register.draft
     try await register.adopt([id])
     let members = [id] + (register[id]?.formerIDs ?? []).compactMap { PatientID($0) }
-    let needsStudies = !request.withoutStudies || register[id]?.hasSeveralPeople != false
+    let hasStudies = !request.withoutStudies || withDoubtfulStudies.contains(id)
+    let needsStudies = hasStudies || register[id]?.hasSeveralPeople != false
     if needsStudies { try await register.loadObjects(of: members) }
     let objects = members.flatMap { draft.found.objects(of: .patient($0)) }
     var studies = register.statements(in: objects)
@@ -113,7 +127,7 @@ struct PatientReports {
     }
     let withheld = objects.contains { $0.view?.isWithheld == true }
     var report = PatientReport(patientID: id.bytes, record: record, withheld: withheld)
-    if request.withoutStudies { return report }
+    guard hasStudies else { return report }
     let byStudy = Dictionary(grouping: objects, by: \.lineage.study)
     report.studies = studies.map { describe($0, byStudy[$0.study] ?? [], of: record) }
     let holds = try await draft.holds(under: report.studies.map(\.studyID))
@@ -126,7 +140,7 @@ struct PatientReports {
       report.studies = report.studies.map {
         PatientStudy(
           studyID: $0.studyID, date: $0.date, counts: $0.counts, namedIDs: $0.namedIDs,
-          holdIDs: $0.holdIDs)
+          holdIDs: $0.holdIDs, doubts: $0.doubts)
       }
     }
     return report
@@ -147,7 +161,8 @@ struct PatientReports {
       counts: SubjectCounts(
         series: UInt64(Set(visible.map(\.lineage.series)).count),
         files: UInt64(visible.reduce(0) { $0 + ($1.view?.visibleFiles ?? 0) })),
-      stated: stated, namedIDs: namedIDs[study.study] ?? [])
+      stated: stated, namedIDs: namedIDs[study.study] ?? [],
+      doubts: visible.first?.view?.doubts ?? [])
   }
 }
 

@@ -29,6 +29,7 @@ package struct TrainingFeature: OwnerFeature {
     owner.commits.observe { [gateChanges] commit in
       let matters = commit.rows.contains {
         [.series, .object].contains($0.name.kind) || $0.facts.type == SeriesCheck.rowType.number
+          || $0.facts.type == StudyDoubts.rowType.number
       }
       if matters { gateChanges.withLock { $0 += 1 } }
     }

@@ -165,6 +165,7 @@ struct DatasetSelection: Sendable {
     case .failure(.changed): return .leftOut(.changed)
     case .failure(.damaged): return .leftOut(.damaged)
     case .failure(.withheld): return .leftOut(.withheld)
+    case .failure(.inDoubt): return .leftOut(.inDoubt)
     case .failure(.refused): return .leftOut(.gate)
     case .failure(.unchecked): return .waiting
     }

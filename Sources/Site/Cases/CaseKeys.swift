@@ -111,6 +111,7 @@ extension CaseSummary {
       guard let name = spelling == .http ? key.http : key.commandLine else { continue }
       json.append(new: name, key.value(source))
     }
+    if let doubts = series.central?.doubts, !doubts.isEmpty { json["doubts"] = doubts.json }
     series.addClauses(to: &json)
     series.priors?.add(to: &json)
     return json

@@ -83,6 +83,8 @@ extension OmissionReason {
     case .checkFailed: ("check_failed", "The pixels could not be checked.")
     case .noDetector:
       ("no_detector", "Without the text detector, only original CT, MR and PET slices leave.")
+    case .inDoubt: ("in_doubt", "The study is in doubt, and waits for a decision.")
+    case .otherPerson: ("other_person", "The file states the values of another person.")
     default: ("unavailable", "The file is no longer available.")
     }
   }

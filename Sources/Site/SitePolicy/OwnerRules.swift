@@ -56,6 +56,17 @@ extension MethodRule {
     .init(
       ImageOwnerMethods.confirmPatients, [.uploader, .web], .init("confirmed patients", .updated)),
     .init(
+      ImageOwnerMethods.confirmStudies, [.uploader, .web], .init("confirmed studies", .updated)),
+    .init(
+      ImageOwnerMethods.acceptStatements, [.uploader, .web],
+      .init("accepted statements", .updated)),
+    .init(
+      ImageOwnerMethods.rejectStatements, [.uploader, .web],
+      .init("rejected statements", .updated)),
+    .init(
+      ImageOwnerMethods.readWaitingStatements, [.uploader, .web],
+      .init("read waiting statements", .read)),
+    .init(
       ImageOwnerMethods.listReviewGroups, [.uploader, .web], and: [.reader],
       .init("read the review", .query)),
     .init(

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Messages
 import SiteMessages
 
@@ -31,6 +32,9 @@ package enum Gate {
     package var hasOutdatedForm: Bool
     /// Whether the receiver gets a copy, in which text can be painted out.
     package var paints = false
+    /// The open doubts about the files' study.
+    package var doubts: [StudyDoubt] = []
+    package var misnaming = Misnaming.unspecified
     fileprivate let pixels: Pixels
     fileprivate let accepted: Set<PixelRisk>
     /// The risks that the attributes of synthetic files declare; nil for real files.
@@ -51,11 +55,20 @@ package enum Gate {
       hasOutdatedForm = files?.hasOutdatedForm == true
       declared = files?.isSynthetic == true ? files?.declaredRisks : nil
     }
+
+    /// Describes files by an entry of a listing, which says nothing about their pixels.
+    package init(listed entry: FileEntry, hasSharedForm: Bool = true) {
+      self.init(entry.metadata, isWithheld: entry.withheld, hasSharedForm: hasSharedForm)
+      doubts = entry.doubts
+      misnaming = entry.misnaming
+    }
   }
 
   /// Why the gate has given no permit.
   package enum Refusal: Error, Equatable, Sendable, CustomStringConvertible {
     case withheld
+    case inDoubt(StudyDoubtReason)
+    case otherPerson
     case staysAtSite(String)
     case outdatedForm
     case noSharedForm
@@ -68,6 +81,10 @@ package enum Gate {
     package var description: String {
       switch self {
       case .withheld: "the patient is withheld"
+      case .inDoubt(let reason): "the study is in doubt: \(reason.clause)"
+      case .otherPerson:
+        "the file states the values of another person than its patient; have the PACS send"
+          + " corrected files"
       case .staysAtSite(let why): why
       case .outdatedForm:
         "an earlier version has pseudonymised the file; the owner does that again in the"
@@ -89,6 +106,8 @@ package enum Gate {
     package var reason: OmissionReason {
       switch self {
       case .withheld: .withheld
+      case .inDoubt: .inDoubt
+      case .otherPerson: .otherPerson
       case .staysAtSite, .noSharedForm: .notPseudonymised
       case .pixels(let risks): risks.contains(.face) ? .head : .pixels
       case .unchecked, .outdatedForm: .unchecked
@@ -104,6 +123,8 @@ package enum Gate {
     if files.isWithheld { return .failure(.withheld) }
     guard purpose == .research else { return .success(Permit(files, isOnlyForCare: false)) }
     if !files.staysAtSite.isEmpty { return .failure(.staysAtSite(files.staysAtSite)) }
+    if let doubt = files.doubts.first { return .failure(.inDoubt(doubt.reason)) }
+    if files.misnaming == .values { return .failure(.otherPerson) }
     if files.hasOutdatedForm { return .failure(.outdatedForm) }
     switch boxesToPaint(in: files) {
     case .failure(let refusal) where files.hasSharedForm || refusal != .unchecked:
@@ -125,6 +146,7 @@ package enum Gate {
   /// Decides whether a model may learn from files. It takes their pixels as they are, so files that
   /// would leave only with painted boxes are refused.
   package static func decide(_ files: Case, for learner: Learner) -> Result<Permit, Refusal> {
+    if !files.isWithheld, let doubt = files.doubts.first { return .failure(.inDoubt(doubt.reason)) }
     var unpainted = files
     unpainted.paints = false
     // Synthetic pixels show no real person.

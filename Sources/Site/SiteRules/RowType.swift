@@ -67,7 +67,7 @@ public struct RowType: Sendable {
 
   /// All types that this version knows.
   public static let all: [RowType] = [
-    PatientRecord.rowType, StudyDoubts.rowType,
+    PatientRecord.rowType, StudyDoubts.rowType, SharesExamined.rowType,
     DerivedAttributes.rowType,
     Tombstones.rowType, KeptOut.rowType,
     ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,

@@ -1,3 +1,4 @@
+import Cases
 import Messages
 import SiteMessages
 
@@ -12,13 +13,22 @@ extension StudyDoubts: TypedValue {
   public static func change(from before: Self?, to after: Self?, by action: RowAction) -> String? {
     let old = before?.open ?? []
     let new = after?.open ?? []
-    if new.contains(where: { !old.contains($0) }) { return "the study is in doubt" }
-    return old == new ? nil : "a doubt about the study has ended"
+    if let raised = new.first(where: { !old.contains($0) }) {
+      return "the study is in doubt: \(raised.reason.clause)"
+    }
+    guard let ended = old.first(where: { !new.contains($0) }) else { return nil }
+    return "a doubt has ended: \(ended.reason.clause)"
   }
 
   /// Opens a doubt, unless it is open or staff have decided it.
   package mutating func raise(_ doubt: StudyDoubt) {
     guard !open.contains(doubt), !decided.contains(doubt) else { return }
     open = (open + [doubt]).suffix(Self.maximumCount)
+  }
+
+  /// Ends an open doubt for good, so that the same evidence does not raise it again.
+  package mutating func confirm(_ doubt: StudyDoubt) {
+    open.removeAll { $0 == doubt }
+    if !decided.contains(doubt) { decided = (decided + [doubt]).suffix(Self.maximumCount) }
   }
 }

@@ -59,6 +59,7 @@ import Testing
     officer auditor: WebStatus
     web uploader: CheckFiles SetLabels Remove History Undo PlanUndo Restore PreviewLabels
     web uploader: MergePatients SplitPatient MoveStudies ConfirmPatients
+    web uploader: ConfirmStudies AcceptStatements RejectStatements ReadWaitingStatements
     web uploader: ListReviewGroups ListReviewPictures ListReviewEvents DecideReview
     web uploader officer: GetPatients
     uploader officer auditor: ListRules ListHolds ExportHolds ImportHold ImportRule

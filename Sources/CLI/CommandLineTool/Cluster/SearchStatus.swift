@@ -14,7 +14,13 @@ extension Role {
 extension NodeStatusReply {
   var searchLines: [String] {
     recodingLines + encoderLines + attributeLines + sentenceLines
-      + (pixels.map { [$0.line(of: node)] } ?? [])
+      + doubtLines + (pixels.map { [$0.line(of: node)] } ?? [])
+  }
+
+  private var doubtLines: [String] {
+    guard studiesInDoubt > 0 else { return [] }
+    let count = studiesInDoubt == 1 ? "1 study is" : "\(studiesInDoubt) studies are"
+    return ["doubts of \(node): \(count) in doubt; decide with 'sfmedir patient show'"]
   }
 
   private var sentenceLines: [String] {
@@ -90,6 +96,7 @@ extension NodeStatusReply {
     }
     line["jobs"] = jobsJSON
     pixels?.add(to: &line)
+    if role == Role.imageOwner.rawValue { line["studies_in_doubt"] = JSONValue(studiesInDoubt) }
     if let findings { line["findings"] = .object(findings.cardsJSON) }
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }

@@ -37,7 +37,8 @@ struct ListCommand: ClusterCommand {
       bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
       accession, study_uid, series_uid, \(Self.furtherKeys)with --text clauses, \
       verdicts and searched_literally, with --priors priors (id, study_id, date, \
-      differences), no_prior (reason, detail) and open_doubt, and \
+      differences), no_prior (reason, detail) and open_doubt, for a study in doubt doubts \
+      (reason, text), and \
       then a line {"type":"file"} for each of its files \
       with file_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
       frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
@@ -148,6 +149,7 @@ struct ListCommand: ClusterCommand {
       if priors { output.print(Self.table(ofPriorsOf: listed.series, fullIDs: fullIds)) }
       if let warning = QueryRemarks.literalWarning(listed.series) { output.remark(warning) }
     }
+    Self.remarkDoubts(of: listed.files + listed.series.compactMap(\.central), output)
     if counts.files == 0, !filters.isEmpty {
       output.print("\(filters.noMatchText), or see 'sfmedir ls --all'")
       let filter = try filters.filter()
@@ -235,6 +237,14 @@ struct ListCommand: ClusterCommand {
     if !central.problem.isEmpty { listed.unreadable.append(central) }
   }
 
+  private static func remarkDoubts(of files: [FileEntry], _ output: Output) {
+    var seen: Set<[UInt8]> = []
+    for file in files where !file.doubts.isEmpty && seen.insert(file.studyID).inserted {
+      let clauses = file.doubts.reasons.map(\.clause).joined(separator: "; ")
+      output.remark("the study \(file.studyID.shortID) is in doubt: \(clauses)")
+    }
+  }
+
   /// Reports the files whose records cannot be read or decrypted.
   static func reportProblems(of files: [FileEntry], _ output: Output) -> ExitStatus {
     var failures = files.filter { !$0.isUnreadable }.map { file in
@@ -279,6 +289,7 @@ struct ListCommand: ClusterCommand {
     line["stored_at_milliseconds"] = JSONValue(file.storedAtMilliseconds)
     line["collection"] = .string(file.collection)
     line["withheld"] = .bool(file.withheld)
+    if !file.doubts.isEmpty { line["doubts"] = file.doubts.json }
     line["removed_at_milliseconds"] = JSONValue(file.removedAtMilliseconds)
     if !file.problem.isEmpty { line["error"] = .string(file.problem) }
     return line
@@ -343,7 +354,7 @@ struct ListCommand: ClusterCommand {
   }
 
   private static func place(of file: FileEntry, in collections: [String]) -> String {
-    file.withheld
-      ? "(withheld)" : "\(file.site):\(collections.joined(separator: ","))"
+    if file.withheld { return "(withheld)" }
+    return file.doubts.isEmpty ? "\(file.site):\(collections.joined(separator: ","))" : "(in doubt)"
   }
 }

@@ -9,10 +9,10 @@ import Terminal
 struct PatientCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "patient",
-    abstract: "Show, merge and split patients; move studies.",
+    abstract: "Show, merge and split patients; move studies; decide doubts.",
     subcommands: [
       PatientShowCommand.self, PatientMergeCommand.self, PatientSplitCommand.self,
-      PatientMoveCommand.self,
+      PatientMoveCommand.self, PatientDecideCommand.self,
     ])
 }
 
@@ -22,8 +22,8 @@ struct PatientShowCommand: ClusterCommand {
     abstract: "Show patients, or the doubts that wait for a decision.",
     discussion: """
       Shows all patients whom a name may mean, with their aliases and studies. Without a name, it \
-      lists the pairs that may be one person and the patients who may be several, each with the \
-      commands that decide it. It requires the role uploader.
+      lists the pairs that may be one person, the patients who may be several, and the studies in \
+      doubt, each with the commands that decide it. It requires the role uploader.
 
       EXAMPLE
         sfmedir patient show
@@ -32,7 +32,8 @@ struct PatientShowCommand: ClusterCommand {
       JSON: a line {"type":"patient"} for each with patient_id, patient, issuer, patient_name, \
       birth_date, sex, aliases, different_from, withheld, holds, studies. Without a name: a line \
       {"type":"doubt"} for each with reason, text, patients, and the arguments merge and split \
-      that decide it.
+      that decide it; and a line {"type":"study_doubt"} for each doubt about a study with reason, \
+      text, advice, study_id, other_study_id, patients, waiting, answers.
 
       Exit codes: 0; 66 a name is unknown.
       """)
@@ -50,15 +51,20 @@ struct PatientShowCommand: ClusterCommand {
       }
     }
     guard names.all.isEmpty else { return .success }
-    let doubts = try await patients.doubts().doubts
-    for doubt in doubts {
+    let found = try await patients.doubts()
+    for doubt in found.doubts {
       output.emit(JSONObject(type: "doubt", doubt.json))
       PatientSheet(output: output).print(doubt)
     }
+    for study in found.studies {
+      output.emit(JSONObject(type: "study_doubt", study.json))
+      PatientSheet(output: output).print(study)
+    }
+    let count = found.doubts.count + found.studies.count
     output.print(
-      doubts.isEmpty
+      count == 0
         ? "no decision waits"
-        : "\(Units.count(doubts.count, "decision")) \(doubts.count == 1 ? "waits" : "wait")")
+        : "\(Units.count(count, "decision")) \(count == 1 ? "waits" : "wait")")
     return .success
   }
 }
@@ -154,6 +160,48 @@ struct PatientMoveCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     try await decide(connection, confirmation, output) {
       try await $0.plan(moving: names.all, to: to)
+    }
+  }
+}
+
+struct PatientDecideCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "decide",
+    abstract: "Answer the doubt about a study.",
+    discussion: """
+      'sfmedir patient show' lists the studies in doubt. The answer confirm says that the study is \
+      right as it is filed. The answers accept and reject say whether the reports and diagnoses \
+      that wait for a decision belong to the study.
+
+      EXAMPLE
+        sfmedir patient decide A2026-0113 confirm
+
+      JSON: the line of 'sfmedir patient merge', which also has the same exit codes.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "The id of a study (12 digits are enough), its UID, or its accession number.")
+  var study: String
+  @Argument(help: "The answer: confirm, accept or reject.") var answer: String
+  @OptionGroup var confirmation: Confirmation
+
+  func validate() throws {
+    guard !study.isEmpty else { throw ValidationError("the study is empty") }
+    _ = try act()
+  }
+
+  private func act() throws -> PatientAct {
+    guard let act = PatientAct(answer: answer) else {
+      throw ValidationError("the answer must be confirm, accept or reject")
+    }
+    return act
+  }
+
+  var waitsForEvents: Bool { confirmation.asks }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await decide(connection, confirmation, output) {
+      try await $0.plan(answering: [study], with: act())
     }
   }
 }

@@ -31,6 +31,9 @@ struct PatientSheet {
       notes += record.strangers.map { "is not \($0.shortID)" }
     }
     notes += report.holds.map(\.text)
+    for study in report.studies where withDoubts {
+      notes += study.doubts.reasons.map { "\(study.studyID.shortID) is in doubt: \($0.clause)" }
+    }
     var table = Table([
       .init("study"), .init("date"), .init("modality"), .init("accession"), .init("files", .right),
       .init("description"), .init("its files state"), .init("hold"), .init(column?.title ?? ""),
@@ -63,9 +66,40 @@ struct PatientSheet {
     output.print()
   }
 
+  func print(_ doubted: DoubtedStudy) {
+    let id = doubted.study.studyID
+    let reason = doubted.doubt.reason
+    let marks: [[UInt8]: String] = [id: "in doubt"]
+    output.print(reason.text)
+    for report in doubted.patients {
+      let mark = { (study: PatientStudy) -> String in
+        marks[study.studyID] ?? (study.studyID == doubted.doubt.otherStudy ? "same pictures" : "")
+      }
+      print(report, column: ("doubt", mark))
+    }
+    for text in doubted.waiting {
+      output.print("This waits:")
+      for line in text.split(whereSeparator: \.isNewline) {
+        output.print("  \(printable(String(line)))")
+      }
+      output.print()
+    }
+    output.print(reason.advice)
+    if reason == .refiled { output.print("  sfmedir rm \(id.shortID)") }
+    if reason == .takenBack { output.print("  sfmedir history \(id.shortID)") }
+    for answer in reason.answers.compactMap(\.answerName) {
+      output.print("  sfmedir patient decide \(id.shortID) \(answer)")
+    }
+    output.print()
+  }
+
   func print(_ plan: PatientPlan) {
+    let answer = plan.act.answerName
+    let mark = answer ?? "moves"
     for report in plan.patients {
-      print(report, column: ("decision", { plan.studies.contains($0.studyID) ? "moves" : "" }))
+      print(
+        report, withDoubts: answer != nil,
+        column: ("decision", { plan.studies.contains($0.studyID) ? mark : "" }))
     }
     output.print(printable(plan.text))
   }

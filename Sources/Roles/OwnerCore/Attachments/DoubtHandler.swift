@@ -17,3 +17,19 @@ package protocol DoubtHandler: Sendable {
   ///   - draft: has at least one object of the study.
   func end(_ doubt: StudyDoubt, of study: StudyID, accepting: Bool, in draft: Draft) async throws
 }
+
+extension Owner {
+  package func handler(for doubt: StudyDoubt) -> (any DoubtHandler)? {
+    doubtHandlers.withLock { $0 }.first { $0.reason == doubt.reason }
+  }
+}
+
+extension Draft {
+  /// Ends an open doubt of a loaded study. New evidence can raise it again.
+  ///
+  /// - Parameter accepting: whether what waits for the decision belongs to the study.
+  package func end(_ doubt: StudyDoubt, of study: StudyID, accepting: Bool) async throws {
+    try await owner.handler(for: doubt)?.end(doubt, of: study, accepting: accepting, in: self)
+    try await editDoubts(of: study) { doubts in doubts.open.removeAll { $0 == doubt } }
+  }
+}

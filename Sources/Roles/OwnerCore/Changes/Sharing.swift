@@ -186,13 +186,12 @@ package struct Sharing {
       draft[object.row].facts.removed + view.record.files.filter(\.isGone).map(\.number))
     let isWhole = files.count + absent.count >= view.record.fileCount
     let metadata = view.common
-    let isWithheld = draft.isWithheld(object.lineage.study)
-    var result = draft.owner.rules.decide(metadata, isWithheld: isWithheld, in: collection)
+    let filing = draft.filing(of: object)
+    var result = filing.decide(metadata, in: collection)
     guard let checks, isWhole else { return result }
     var waits = false
     for file in files {
-      result = draft.owner.rules.decide(
-        metadata, pixels: checks.pixels(of: file), isWithheld: isWithheld, in: collection)
+      result = filing.decide(metadata, pixels: checks.pixels(of: file), in: collection)
       guard case .failure(let refusal) = result else { continue }
       guard refusal == .unchecked else { return result }
       waits = true

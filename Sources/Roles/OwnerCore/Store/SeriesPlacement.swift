@@ -202,8 +202,7 @@ struct SeriesPlacement {
     row.objectKey = object.key
     defer { draft[row.name] = row }
     if collection.isEmpty { return nil }
-    // The series of a withheld patient has got no collection.
-    switch draft.owner.rules.decide(described, isWithheld: false, in: collection) {
+    switch draft.filing(of: metadata, in: lineage.study).decide(described, in: collection) {
     case .success(let permit): row.share(in: collection, permit)
     case .failure(let refusal): return refusal.text(for: collection)
     }

@@ -47,6 +47,7 @@ package struct SeriesRelease: Sendable {
     case changed
     case damaged
     case withheld
+    case inDoubt
     /// Its pixels wait for their check.
     case unchecked
     /// The gate refuses one of its files for research.
@@ -109,6 +110,7 @@ package struct SeriesRelease: Sendable {
     else { return .failure(.changed) }
     guard central.problem.isEmpty else { return .failure(.damaged) }
     guard view.access.admits(central) else { return .failure(.withheld) }
+    guard central.doubts.isEmpty else { return .failure(.inDoubt) }
     let files: [FileEntry]
     var permits: [[UInt8]: Permit] = [:]
     if isPseudonymised {
@@ -192,8 +194,8 @@ package struct SeriesRelease: Sendable {
       guard purpose != .research, let entry = file?.entry, entry.site == access.site,
         entry.problem.isEmpty
       else { return nil }
-      return Presence(
-        patient: PatientID(entry.patientID), permits: view.access.admits(entry) ? [] : nil)
+      let isGiven = view.access.admits(entry) && entry.doubts.isEmpty
+      return Presence(patient: PatientID(entry.patientID), permits: isGiven ? [] : nil)
     }
     let unknown = series.indices.filter { states[$0] == nil }
     let asked = unknown.loading {
@@ -216,7 +218,7 @@ package struct SeriesRelease: Sendable {
     if let flaw = view.flaw { throw flaw }
     let verdicts = try await access.decide(ids.map { ObjectFile(fileID: $0.bytes) }, in: view)
     let permits = verdicts.compactMap { try? $0.get() }
-    return Presence(
-      patient: view.lineage.patient, permits: permits.count == ids.count ? permits : nil)
+    let isGiven = permits.count == ids.count && view.doubts.isEmpty
+    return Presence(patient: view.lineage.patient, permits: isGiven ? permits : nil)
   }
 }

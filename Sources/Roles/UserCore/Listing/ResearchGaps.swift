@@ -4,12 +4,16 @@ import Catalogue
 import Messages
 import RPC
 import SiteMessages
+import SiteRules
 
 /// Counts for a researcher the files without a pseudonymised form, which only the main index has.
 ///
 /// That index is asked only what the researchers' index answers in the same way, and never about
 /// withheld patients. So a count confirms no guessed name, date or objection.
 struct ResearchGaps {
+  /// A series by its number in an index, and why researchers would not get it.
+  private typealias Series = (number: UInt32, files: UInt64, reason: OmissionReason)
+
   private let main: IndexKeeper
   private let store: CaseStore
   private var resources: UserResources { store.resources }
@@ -39,27 +43,44 @@ struct ResearchGaps {
     return (absent - absentOthers, absentOthers)
   }
 
-  /// Returns the number of files in the requested series of which a researcher sees nothing. It is
-  /// 0 for a filter that asks for more than ids, sites, collections, modalities, planes and sexes.
-  func filesOfAbsentSeries(_ request: ListSeriesRequest) async throws -> UInt64 {
+  /// Counts by reason the files in the requested series of which a researcher sees nothing. It
+  /// counts none if a filter asks for more than ids, sites, collections, modalities, planes and
+  /// sexes.
+  func absentSeries(_ request: ListSeriesRequest) async throws -> [Omission] {
     let asked = request.ids.isEmpty ? request.filter ?? SeriesFilter() : SeriesFilter()
     var filter = SeriesFilter(
       sites: asked.sites,
       collections: asked.collections, consented: asked.consented, ids: asked.ids)
     let stated = [Attribute.modality, .plane, .sex].map(\.name)
     filter.attributes = asked.attributes.filter { stated.contains($0.name) }
-    guard filter == asked else { return 0 }
+    guard filter == asked else { return [] }
     let ids = request.ids + exchange(&filter.ids, with: [])
     filter.consented = true
     let all = try await series(in: main, filter, of: ids)
     filter.consented = false
     let known = try await series(in: store.index, filter, of: ids)
-    return all.filter { known[$0.key] == nil }.values.reduce(0) { $0 + $1.files }
+    let absent = all.filter { known[$0.key] == nil }.values
+    let causes: [(reason: OmissionReason, text: String)] = [
+      (.notPseudonymised, Omission.filesWithoutForm),
+      (.inDoubt, "their studies are in doubt, and wait for a decision"),
+      (.otherPerson, "the files state the values of another person than their patient"),
+    ]
+    return causes.compactMap { cause -> Omission? in
+      let files: UInt64 = absent.filter { $0.reason == cause.reason }.reduce(0) { $0 + $1.files }
+      return files == 0 ? nil : Omission(reason: cause.reason, cause: cause.text, files: files)
+    }
   }
 
-  /// Returns the number in the index, and the number of files, of each own series that matches.
+  private static func reason(forAbsenceOf file: FileEntry) -> OmissionReason {
+    guard case .failure(let refusal) = Gate.decide(Gate.Case(listed: file), for: .research),
+      refusal.reason == .inDoubt || refusal.reason == .otherPerson
+    else { return .notPseudonymised }
+    return refusal.reason
+  }
+
+  /// Returns the own series that match, by their ids.
   private func series(in keeper: IndexKeeper, _ filter: SeriesFilter, of ids: [[UInt8]])
-    async throws -> [[UInt8]: (number: UInt32, files: UInt64)]
+    async throws -> [[UInt8]: Series]
   {
     let index = await keeper.current(timeout: resources.limits.catchUpTimeout).index
     var condition = try Condition(filter, askedAt: resources.site, isPseudonymised: keeper !== main)
@@ -69,12 +90,15 @@ struct ResearchGaps {
       if subjects.isEmpty { return [:] }
       condition = try await index.narrowed(condition, to: subjects)
     }
-    var files: [[UInt8]: (number: UInt32, files: UInt64)] = [:]
+    var files: [[UInt8]: Series] = [:]
     var position: Int64 = 0
     while true {
       let limit = CatalogueView.pageRows
       let rows = try await index.series(meeting: condition, after: position, limit: limit)
-      for row in rows { files[row.entry.central?.seriesID ?? []] = (row.number, row.entry.files) }
+      for row in rows {
+        let central = row.entry.central ?? FileEntry()
+        files[central.seriesID] = (row.number, row.entry.files, Self.reason(forAbsenceOf: central))
+      }
       guard rows.count == limit, let last = rows.last else { return files }
       position = last.position
     }

@@ -103,8 +103,9 @@ package struct SeriesListing {
     }
     if request.withStudies { try await listing.addStudies { try condition(own, of: $0) } }
     if request.withOmissions, listing.reply.nextCursor.isEmpty {
-      try await listing.omitWithoutForm(
-        ResearchGaps(for: own)?.filesOfAbsentSeries(request) ?? 0)
+      for omission in try await ResearchGaps(for: own)?.absentSeries(request) ?? [] {
+        try await listing.add(omission)
+      }
     }
     listing.reply.listed = SubjectCounts(
       patients: UInt64(listing.patients.count), studies: UInt64(listing.studies.count),
@@ -275,7 +276,7 @@ package struct SeriesListing {
     let seen = Set(all.map(\.entry.fileID))
     for file in try await view.files(ofSeries: number) where !seen.contains(file.fileID) {
       // The original's entry does not say whether the file has a pseudonymised form.
-      let known = Gate.Case(file.metadata, isWithheld: file.withheld, hasSharedForm: false)
+      let known = Gate.Case(listed: file, hasSharedForm: false)
       guard case .failure(let refusal) = Gate.decide(known, for: .research) else { continue }
       try await omit(file, files: 1, because: refusal)
     }
@@ -305,7 +306,7 @@ package struct SeriesListing {
 
   /// Tells a researcher how many files have no pseudonymised form.
   private mutating func omitWithoutForm(
-    _ files: UInt64, of series: [UInt8] = [], cause: String = Omission.filesWithoutForm
+    _ files: UInt64, of series: [UInt8], cause: String = Omission.filesWithoutForm
   ) async throws {
     guard files > 0 else { return }
     try await add(Omission(reason: .notPseudonymised, cause: cause, seriesID: series, files: files))

@@ -24,7 +24,7 @@ struct PatientRoutes {
       withStudies: try parameters.text("studies") == nil || parameters.flag("studies"))
     return HTTPResponse(json: [
       "doubts": .list(found.doubts.map(\.json)), "more": .bool(found.hasMore),
-      "withheld": JSONValue(found.withheld),
+      "withheld": JSONValue(found.withheld), "studies": .list(found.studies.map(\.json)),
     ])
   }
 
@@ -34,12 +34,19 @@ struct PatientRoutes {
     let names = try body.texts("subjects", count: 1...RowLimits.targets)
     let isPreview = try body.flag("preview")
     let plan: PatientPlan
-    switch (try body.text("act", bytes: 1...16), body.has("to")) {
+    let act = try body.text("act", bytes: 1...16)
+    switch (act, body.has("to")) {
     case ("merge", false): plan = try await patients.plan(merging: names)
     case ("split", false): plan = try await patients.plan(splitting: names)
     case ("move", true):
       plan = try await patients.plan(moving: names, to: body.text("to", bytes: 1...1024))
-    default: throw Problem(400, "'act' must be merge, split or move, and only a move has 'to'.")
+    default:
+      guard let answer = PatientAct(answer: act), !body.has("to") else {
+        throw Problem(
+          400,
+          "'act' must be merge, split, move, confirm, accept or reject, and only a move has 'to'.")
+      }
+      plan = try await patients.plan(answering: names, with: answer)
     }
     var json = plan.json
     if !isPreview {

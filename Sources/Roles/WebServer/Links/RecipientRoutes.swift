@@ -167,6 +167,7 @@ struct RecipientRoutes {
         web.accessAudit.refuse(request, of: link.person, "another file by the link \(link.id)")
         throw Self.gone
       }
+      try Media.check(entry)
       var wanted = Slide(file: file, frame: frame).request(among: 1)
       wanted.side = side
       let (call, header) = try await site.frame(wanted)

@@ -140,7 +140,13 @@ export function card(found, href, { title, badge, isInStudy } = {}) {
     h("b", lines[0]),
     found.likeness && h("span.likeness", found.likeness),
     lines.slice(1).map((line) => h("span", line || "\u00a0")),
+    doubtMark(found),
     !title && !badge && quotes(found),
     found.searched_literally && h("span.literal", { title: LITERAL }, "Searched literally"),
   );
+}
+
+export function doubtMark({ doubts }) {
+  const title = doubts?.map(({ text }) => text).join(" ");
+  return !!title && h("span.warning", { title }, " In doubt");
 }

@@ -17,6 +17,7 @@ import { ask, button, field, h, joined, link } from "/dom.js";
 import { attributes } from "/filters.js";
 import { askToSave } from "/lists.js";
 import { askToKeep, boxOf, mayKeep } from "/marks.js";
+import { doubtBanner } from "/visits.js";
 
 // `found` has a `report` once its series has been fetched. `entry` is that of a list. `marks` are
 // the labels that have a frame or a box.
@@ -67,6 +68,7 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
     h(
       "div.facts",
       { tabIndex: 0, role: "region", "aria-label": "About the case" },
+      doubtBanner(found),
       h("h3", "Diagnosis"),
       isHidden
         ? h("p", button("Show the diagnosis", onReveal, { id: "reveal" }))

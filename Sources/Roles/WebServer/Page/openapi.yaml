@@ -787,7 +787,7 @@ paths:
   /api/doubts:
     get:
       operationId: listDoubts
-      summary: The pairs of patients who may be one person, and the patients who may be several
+      summary: The pairs of patients who may be one person, the patients who may be several, and the studies in doubt
       description: It needs the role uploader.
       parameters:
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 100000},
@@ -801,7 +801,7 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [doubts, more, withheld]
+                required: [doubts, studies, more, withheld]
                 properties:
                   more: {type: boolean, description: The limit may have cut the list.}
                   withheld: {type: integer, description: The number of doubts that are omitted because a patient is withheld.}
@@ -816,10 +816,25 @@ paths:
                         patients: *patients
                         merge: {type: array, items: *id, description: The subjects of the merge that answers "one person".}
                         split: {type: array, items: *id, description: The subjects of the split that answers "different people".}
+                  studies:
+                    type: array
+                    description: One item for each doubt about a study.
+                    items:
+                      type: object
+                      required: [reason, text, advice, study_id, other_study_id, patients, waiting, answers]
+                      properties:
+                        reason: &study_doubt_reason {enum: [refiled, taken_back, statements, lost_protection, other]}
+                        text: {type: string, description: The reason as a sentence.}
+                        advice: {type: string, description: What staff should do.}
+                        study_id: *id
+                        other_study_id: {type: string, description: "The study that has the same pictures, or empty."}
+                        patients: {<<: *patients, description: "The study's patient, and then the other one whom the doubt names."}
+                        waiting: {type: array, items: {type: string}, description: The reports and diagnoses that wait for the decision.}
+                        answers: {type: array, items: {enum: [confirm, accept, reject]}, description: The acts that end the doubt.}
   /api/patients/changes:
     post:
       operationId: changePatients
-      summary: Merge or split patients, or move studies
+      summary: Merge or split patients, move studies, or answer doubts about studies
       description: |
         It needs the role uploader. No original changes. A name that may mean several people is refused with the reason
         `SeveralPatients`, and `detail` lists them.
@@ -827,13 +842,15 @@ paths:
         `merge` makes one person of the subjects, who keeps the first one's id; a single subject ends a proposed split.
         `split` gives studies of one patient to a new patient, or records that several patients are different people.
         `move` gives studies to the patient `to`.
+        `confirm` says that studies in doubt are right as they are filed. `accept` and `reject` say whether the reports and
+        diagnoses that wait for a decision belong to their studies.
       parameters: [*command]
       requestBody:
         required: true
         content:
           application/json:
             schema: {type: object, required: [act, subjects], additionalProperties: false,
-                     properties: {act: {enum: [merge, split, move]},
+                     properties: {act: {enum: [merge, split, move, confirm, accept, reject]},
                                   subjects: {type: array, minItems: 1, maxItems: 1000, items: *patient_name},
                                   to: *patient_name,
                                   preview: {type: boolean, description: Only say what would be done.}}}
@@ -847,10 +864,10 @@ paths:
                 type: object
                 required: [act, text, patients, study_ids]
                 properties:
-                  act: {enum: [merge, split, move, one_person, different_people]}
+                  act: {enum: [merge, split, move, one_person, different_people, confirm, accept, reject]}
                   text: {type: string, description: The decision as a sentence.}
                   patients: *patients
-                  study_ids: {type: array, items: *id, description: The studies that leave their patient in a split or a move.}
+                  study_ids: {type: array, items: *id, description: "The studies that leave their patient in a split or a move, or whose doubts are answered."}
                   command_id: {type: string}
                   changed: {type: boolean}
                   patient_ids: {type: array, items: *id, description: The patients who have the studies now.}
@@ -1402,6 +1419,10 @@ components:
         bytes: {type: integer, description: "The size of all files of the series."}
         labels: *label_values
         report: {type: string, description: Not in results and lists.}
+        doubts: &study_doubts
+          type: array
+          description: Why the study is in doubt. A case has this key only then.
+          items: {type: object, required: [reason, text], properties: {reason: *study_doubt_reason, text: {type: string}}}
         priors:
           type: array
           description: If requested, up to three earlier series of the same person that fit, the best one first.
@@ -1496,7 +1517,7 @@ components:
                 properties: {study_id: *id, date: {type: string, description: YYYY-MM-DD}, description: {type: string},
                              accession: {type: string}, modalities: {type: array, items: {type: string}},
                              series: {type: integer}, files: {type: integer}, stated: *alias,
-                             hold_ids: {type: array, items: {type: string}}}
+                             hold_ids: {type: array, items: {type: string}}, doubts: *study_doubts}
     Label:
       type: object
       required: [key, value]

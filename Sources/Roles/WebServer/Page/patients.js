@@ -1,4 +1,4 @@
-// Who is who: the doubtful patients on which staff decide, and the move of a study.
+// Who is who: the doubtful patients and studies on which staff decide, and the move of a study.
 import { get, newCommand, request, retrying, session } from "./api.js";
 import { patientName } from "./cases.js";
 import { offerUndo, undoCommand } from "./changes.js";
@@ -13,9 +13,12 @@ import { sheet } from "./lists.js";
  *   files: number, stated: Alias}} Study
  * @typedef {Alias & {patient_id: string, aliases: Alias[], studies: Study[]}} Patient
  * @typedef {{text: string, patients: Patient[], merge: string[], split: string[]}} Doubt
- * @typedef {{doubts: Doubt[], more: boolean, withheld: number}} Doubts
+ * @typedef {"confirm" | "accept" | "reject"} Answer
+ * @typedef {{text: string, advice: string, study_id: string, other_study_id: string,
+ *   patients: Patient[], waiting: string[], answers: Answer[]}} StudyDoubt
+ * @typedef {{doubts: Doubt[], studies: StudyDoubt[], more: boolean, withheld: number}} Doubts
  * @typedef {{title: Node | string, aliases: Alias[], studies: Study[]}} Side
- * @typedef {{act: "merge" | "split" | "move", subjects: string[], to?: string}} Change
+ * @typedef {{act: "merge" | "split" | "move" | Answer, subjects: string[], to?: string}} Change
  * @typedef {Alias & {study_id: string, patient_id: string, site: string, own: boolean}} Case
  */
 
@@ -24,6 +27,13 @@ const SHOWN_STUDIES = 6;
 const OFFERED_PATIENTS = 6;
 const TYPING_PAUSE_MILLISECONDS = 250;
 const SEPARATORS = /([^\p{L}\p{N}]+)/u;
+
+/** @type {Record<Answer, [string, string]>} */
+const ANSWERS = {
+  confirm: ["The study is right", "C"],
+  accept: ["It belongs to the study", "A"],
+  reject: ["It does not belong", "R"],
+};
 
 /** @param {Alias} alias */
 const birthDate = (alias) => alias.birth_date.replace(/^(\d{4})(\d\d)(\d\d)$/, "$1-$2-$3");
@@ -47,8 +57,9 @@ const describe = (alias) =>
   );
 
 /** @param {Doubts} answer */
-function showCount({ doubts, more }) {
-  const count = doubts.length ? `${doubts.length}${more ? "+" : ""}` : "";
+function showCount({ doubts, studies, more }) {
+  const all = doubts.length + studies.length;
+  const count = all ? `${all}${more ? "+" : ""}` : "";
   Object.assign($("#doubt-count"), { textContent: count, hidden: !count });
 }
 
@@ -135,7 +146,7 @@ function comparison(sides) {
     const values = sides.map(({ aliases }) => [...new Set(aliases.map(read).filter(Boolean))]);
     const cells = values.map((own, at) =>
       own.length
-        ? own.map((value) => h("p", marked(value, values[1 - at])))
+        ? own.map((value) => h("p", marked(value, values[1 - at] ?? [])))
         : h("span.muted", "Not stated"),
     );
     return values.flat().length > 0 && row(title, cells);
@@ -146,14 +157,42 @@ function comparison(sides) {
   return h("table", head, h("tbody", traits, row("Studies", studies)));
 }
 
+/** @type {(text: string, key: string, onclick: () => void) => Node} */
+const choice = (text, key, onclick) =>
+  button([text, h("kbd", { "aria-hidden": true }, key)], onclick, { "aria-keyshortcuts": key });
+
+/**
+ * @param {StudyDoubt} doubt
+ * @param {(change: Change) => void} onDecide
+ */
+function studyCard(doubt, onDecide) {
+  const named = [doubt.study_id, doubt.other_study_id];
+  const sides = doubt.patients.map(({ patient_id: id, aliases, studies }, at) => {
+    const own = studies.filter((one) => named.includes(one.study_id));
+    return {
+      title: h("a", { href: link(`patient/${id}`) }, at ? "The other patient" : "Its patient"),
+      aliases: aliases.filter(({ confirmed }) => confirmed),
+      studies: own.length ? own : studies,
+    };
+  });
+  const choices = doubt.answers.map((act) =>
+    choice(...ANSWERS[act], () => onDecide({ act, subjects: [doubt.study_id] })),
+  );
+  return h(
+    "section.doubt",
+    { tabIndex: -1, "aria-label": doubt.text },
+    h("h2", doubt.text),
+    comparison(sides),
+    doubt.waiting.map((text) => [h("h3", "This waits"), h("p.report", text)]),
+    h("div.row", h("span.muted.gap", doubt.advice), choices),
+  );
+}
+
 /**
  * @param {Doubt} doubt
  * @param {(change: Change) => void} onDecide
  */
 function card(doubt, onDecide) {
-  /** @type {(text: string, key: string, onclick: () => void) => Node} */
-  const choice = (text, key, onclick) =>
-    button([text, h("kbd", { "aria-hidden": true }, key)], onclick, { "aria-keyshortcuts": key });
   const isPair = doubt.patients.length > 1;
   const effect = isPair
     ? "As one person they keep the left values."
@@ -216,22 +255,23 @@ export function patients({ signal }) {
   };
   const draw = (/** @type {Doubts} */ answer) => {
     showCount(answer);
-    const { doubts, more, withheld } = answer;
+    const { doubts, studies, more, withheld } = answer;
     const intro =
       "The archive keeps these records as they are until you decide. No original changes, and " +
       "you can undo each decision. J and K move through the list.";
     const empty =
-      "Patients appear here if their files disagree about who they are. " +
+      "Patients appear here if their files disagree about who they are, and studies in doubt too. " +
       "To correct a single study, open it and choose “Move to another patient”.";
     const hidden =
       `Not shown: ${counted(withheld, "doubt")} about withheld patients. ` +
       "'sfmedir patient show' lists them.";
     return [
-      h("div.heading", h("h1", "Doubtful patients")),
-      doubts.length ? h("p.muted", intro) : state("No decision waits", empty),
+      h("div.heading", h("h1", "Doubtful patients and studies")),
+      doubts.length + studies.length ? h("p.muted", intro) : state("No decision waits", empty),
       h(
         "div.doubts",
         doubts.map((doubt, at) => card(doubt, (change) => onDecide(change, at))),
+        studies.map((one, at) => studyCard(one, (change) => onDecide(change, doubts.length + at))),
         more && h("p.muted", "More appear when you have decided these."),
         withheld > 0 && h("p.muted", hidden),
       ),

@@ -6,6 +6,7 @@ import {
   card,
   description,
   diagnosis,
+  doubtMark,
   kind,
   patient,
   quotes,
@@ -14,7 +15,7 @@ import {
 import { button, h, joined, link, table } from "/dom.js";
 import { handOverButton } from "/handover.js";
 import { moveButton } from "/patients.js";
-import { doubtNote, visitLine } from "/visits.js";
+import { doubtBanner, doubtNote, visitLine } from "/visits.js";
 
 const distinct = (study, read) => [...new Set(study.map(read).filter(Boolean))];
 const reports = (study) => distinct(study, ({ report }) => report);
@@ -33,7 +34,7 @@ const COLUMNS = {
   patient: ["Patient", ([first]) => patient(first), patientLink],
   id: ["ID", ([first]) => joined(!first.own && first.site, first.patient)],
   date: ["Date", ([first]) => first.date, ([first]) => h("time", studyDate(first))],
-  study: ["Study", title, (study) => studyLink(study, title(study))],
+  study: ["Study", title, (study) => [studyLink(study, title(study)), doubtMark(study[0])]],
   modality: ["Modality", (study) => distinct(study, (one) => one.modality || kind(one)).join(", ")],
   series: ["Series", (study) => `${study.length}`],
   diagnosis: ["Diagnosis", (study) => distinct(study, diagnosis).join("; ")],
@@ -136,6 +137,7 @@ export function timeline(studies, selection) {
         moveButton(first, heading),
         viewerButton(study),
       ),
+      doubtBanner(first),
       visitLine(study),
       cards(study, selection),
       reports(study).map((report) => h("div", h("h3", "Report"), h("p.report", report))),

@@ -25,6 +25,20 @@ export function interval(date, reference) {
   return `${span} ${difference > 0 ? "earlier" : "later"}`;
 }
 
+/**
+ * The banner of a study in doubt, or nothing for another study.
+ * @param {{doubts?: {text: string}[]}} found
+ */
+export const doubtBanner = ({ doubts }) =>
+  !!doubts?.length &&
+  h(
+    "p.in-doubt",
+    { role: "status" },
+    h("b", doubts.map(({ text }) => text).join(" ")),
+    " Until staff decide, it is no prior, is not handed over, and does not leave for research. ",
+    session.has("uploader") && h("a", { href: "#patients" }, "Decide"),
+  );
+
 export const doubtNote = () =>
   h(
     "p.literal.prior-doubt",

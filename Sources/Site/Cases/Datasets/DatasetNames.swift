@@ -14,6 +14,7 @@ extension DatasetSplit {
 /// Why a data set has not taken a selected series (docs/use/datasets.md#what-is-left-out).
 package enum DatasetGap: String, CaseIterable, Sendable {
   case withheld
+  case inDoubt = "in_doubt"
   case otherSite = "other_site"
   case noPictures = "no_pictures"
   case damaged
@@ -27,6 +28,7 @@ package enum DatasetGap: String, CaseIterable, Sendable {
   package var text: String {
     switch self {
     case .withheld: "the patient has objected"
+    case .inDoubt: "their study is in doubt, and waits for a decision"
     case .otherSite: "another site has them, and may withdraw them"
     case .noPictures: "they have no pictures"
     case .damaged: "a file or its record is damaged"

@@ -1,7 +1,7 @@
 import Messages
 import SiteMessages
 
-/// What a person decides about patients.
+/// What a person decides about patients, or about studies in doubt.
 package enum PatientAct: UInt8, Sendable, CaseIterable {
   /// Several patients are one person.
   case merge = 1
@@ -11,6 +11,28 @@ package enum PatientAct: UInt8, Sendable, CaseIterable {
   case move
   /// Several patients are different people, or a single one is only one person.
   case confirm
+  /// Some studies in doubt are right as they are.
+  case confirmStudies
+  /// The statements that wait for a decision belong to their studies.
+  case acceptStatements
+  /// The statements that wait for a decision do not belong to their studies.
+  case rejectStatements
+
+  /// Creates the act for the word with which people answer a doubt about a study.
+  package init?(answer: String) {
+    guard let act = Self.allCases.first(where: { $0.answerName == answer }) else { return nil }
+    self = act
+  }
+
+  /// The word with which people answer a doubt about a study, or nil for the other acts.
+  package var answerName: String? {
+    switch self {
+    case .confirmStudies: "confirm"
+    case .acceptStatements: "accept"
+    case .rejectStatements: "reject"
+    case .merge, .split, .move, .confirm: nil
+    }
+  }
 
   /// The owner's method that carries the act out.
   package var method: Method<ChangePatientsRequest, ChangeReply> {
@@ -19,6 +41,9 @@ package enum PatientAct: UInt8, Sendable, CaseIterable {
     case .split: ImageOwnerMethods.splitPatient
     case .move: ImageOwnerMethods.moveStudies
     case .confirm: ImageOwnerMethods.confirmPatients
+    case .confirmStudies: ImageOwnerMethods.confirmStudies
+    case .acceptStatements: ImageOwnerMethods.acceptStatements
+    case .rejectStatements: ImageOwnerMethods.rejectStatements
     }
   }
 }

@@ -49,7 +49,7 @@ extension PatientStudy {
       "description": .string(description), "accession": .string(accession),
       "modalities": JSONValue(modalities), "series": JSONValue(counts?.series ?? 0),
       "files": JSONValue(counts?.files ?? 0), "stated": .object((stated ?? PatientAlias()).json),
-      "hold_ids": JSONValue(holdIDs.map(\.hex)),
+      "hold_ids": JSONValue(holdIDs.map(\.hex)), "doubts": doubts.json,
     ]
   }
 }
@@ -63,6 +63,11 @@ extension PatientReport {
   }
 
   package var presentAlias: PatientAlias { aliases.first ?? PatientAlias() }
+
+  /// Whether staff must decide about the patient, or about one of the studies.
+  package var hasDoubts: Bool {
+    record?.doubts.isEmpty == false || studies.contains { !$0.doubts.isEmpty }
+  }
 
   /// The short id and the present alias.
   package var title: String { "\(patientID.shownDigits) (\(presentAlias.text))" }

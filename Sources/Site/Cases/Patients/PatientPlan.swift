@@ -20,7 +20,7 @@ package struct PatientPlan: Sendable {
   package let act: PatientAct
   /// The concerned patients. For a merge or a move, the first one gets the studies.
   package let patients: [PatientReport]
-  /// The studies that leave their patient in a split or a move.
+  /// The studies that leave their patient in a split or a move, or whose doubts are answered.
   package let studies: [[UInt8]]
 
   /// Plans that the patients are one person, who keeps the first one's id. A single name says that
@@ -61,6 +61,17 @@ package struct PatientPlan: Sendable {
   package init(moving named: [NamedPatient], to target: NamedPatient) throws(RPCError) {
     act = .move
     patients = Self.patients(of: [target] + named)
+    studies = try Self.studies(of: named)
+  }
+
+  /// Plans the answer to the doubts about studies. A patient with one study stands for it.
+  package init(answering named: [NamedPatient], with answer: PatientAct) throws(RPCError) {
+    act = answer
+    patients = Self.patients(of: named)
+    studies = try Self.studies(of: named)
+  }
+
+  private static func studies(of named: [NamedPatient]) throws(RPCError) -> [[UInt8]] {
     var studies: [[UInt8]] = []
     for name in named {
       let own = name.report.studies
@@ -70,7 +81,7 @@ package struct PatientPlan: Sendable {
       }
       studies += name.studies.isEmpty ? [own[0].studyID] : name.studies
     }
-    self.studies = Self.distinct(studies)
+    return distinct(studies)
   }
 
   /// Returns the owner's request, or nil if the patients to merge are one already.
@@ -105,6 +116,10 @@ package struct PatientPlan: Sendable {
     case .split: return "A new patient gets \(counted) of \(patients[0].patientID.shownDigits)."
     case .move where patients.count == 1: return "The patient \(first) has \(counted) already."
     case .move: return "The patient \(first) gets \(counted)."
+    case .confirmStudies: return "The archive keeps \(counted) as filed."
+    case .acceptStatements: return "The waiting reports and diagnoses belong to \(counted)."
+    case .rejectStatements:
+      return "The waiting reports and diagnoses do not belong to \(counted)."
     default:
       return patients.count == 1
         ? "All studies of \(first) are of one person."
@@ -113,12 +128,12 @@ package struct PatientPlan: Sendable {
   }
 
   package var json: JSONObject {
-    let name =
+    let name: String =
       switch act {
       case .merge: "merge"
       case .split: "split"
       case .move: "move"
-      default: patients.count == 1 ? "one_person" : "different_people"
+      default: act.answerName ?? (patients.count == 1 ? "one_person" : "different_people")
       }
     return [
       "act": .string(name), "text": .string(text),

@@ -31,6 +31,7 @@ extension CaseView {
       pixels: joined.isOwn ? findings?.pixels(of: file) ?? .unchecked : .admitted,
       accepted: accepted ?? joined.accepted(for: summary.common, findings?.check))
     known.file = file
+    known.doubts = joined.doubts
     // Summary pictures and training take only the pixels of originals.
     if joined.keys.own != nil { known.hasOutdatedForm = false }
     return known
@@ -52,10 +53,12 @@ extension JoinedRows {
 
   /// Whether researchers may have the metadata of the files.
   func admitsMetadata(of files: FileMetadata?) -> Bool {
-    let known = Gate.Case(
+    var known = Gate.Case(
       files, isWithheld: isWithheld, hasSharedForm: files?.pseudonymised == true,
       pixels: isOwn && !needsPixelChecks(for: files) ? .unchecked : .admitted,
       accepted: accepted(for: files, nil))
+    known.doubts = doubts
+    known.misnaming = misnaming
     return (try? Gate.decide(known, for: .research).get()) != nil
   }
 

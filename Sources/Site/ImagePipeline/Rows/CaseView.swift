@@ -42,8 +42,9 @@ public final class CaseView: Sendable {
     guard let id = ObjectID(record.objectID) else {
       throw .malformedRecord("it has an id of \(record.objectID.count) bytes")
     }
-    let joined = try JoinedRows(record, keys: ring)
+    var joined = try JoinedRows(record, keys: ring)
     var summary = try Self.summary(of: record, joined.keys)
+    joined.compare(summary.common)
     isPseudonymisedView = ring.opensOnlyPseudonymised
     let isLeftOut = ring.opensOnlyPseudonymised && !joined.admitsMetadata(of: summary.common)
     self.isLeftOut = isLeftOut
@@ -68,7 +69,7 @@ public final class CaseView: Sendable {
     try self.init(record, keys: await source.ring(opening: record.rows, at: record.site))
   }
 
-  private static func summary(of record: ObjectRecord, _ keys: ObjectKeys) throws(PipelineError)
+  static func summary(of record: ObjectRecord, _ keys: ObjectKeys) throws(PipelineError)
     -> ObjectSummary
   {
     var summary: ObjectSummary = try PartCipher(summaryUnder: keys.own ?? keys.shared)
@@ -100,6 +101,9 @@ public final class CaseView: Sendable {
   /// the object was opened for a researcher, and is not pseudonymised or may still identify its
   /// patient.
   public var isWithheld: Bool { joined.isWithheld || isLeftOut || isHeld }
+
+  /// The open doubts about the object's study. Other sites get none.
+  package var doubts: [StudyDoubt] { joined.doubts }
 
   /// The name of the collection through which other sites can get the object now. If the object is
   /// not shared, this is the name of the site's default collection, which cannot be granted.
@@ -224,6 +228,10 @@ public final class CaseView: Sendable {
     entry.collection = collection
     entry.withheld = isWithheld
     entry.isHeld = isHeld
+    if !isPseudonymisedView {
+      entry.doubts = joined.doubts
+      entry.misnaming = joined.misnaming
+    }
     // Most files are stored on the true day of their study.
     if isPseudonymisedView { entry.storedAtMilliseconds = 0 }
     entry.seriesID = lineage.series.bytes

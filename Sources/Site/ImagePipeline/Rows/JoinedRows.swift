@@ -16,12 +16,22 @@ struct JoinedRows: Sendable {
   /// The row of the check of pixels. The view for researchers needs its own form too.
   private(set) var check: SeriesCheck?
   private(set) var isWithheld = false
+  /// The open doubts about the study. Other sites get none.
+  private(set) var doubts: [StudyDoubt] = []
+  /// How the files differ from their patient. It is known after ``compare(_:)``.
+  private(set) var misnaming = Misnaming.unspecified
+  /// The patient's record, until the files are compared with it.
+  private var person: PatientRecord?
   /// The Patient ID of the study, or empty.
   private(set) var patient = ""
   private(set) var labels: [Subject: [Label]] = [:]
   private(set) var plain: [RowName: PlainRow] = [:]
   private(set) var attached: [AttachedValue] = []
   private(set) var flaw: PipelineError?
+
+  /// The types of rows by which the gate decides. It needs their own values for researchers too.
+  private static let gateTypes = [SeriesCheck.rowType, StudyDoubts.rowType, PatientRecord.rowType]
+    .map(\.number)
 
   var isShared: Bool {
     !isWithheld && !object.collection.isEmpty && object.collection == seriesCollection
@@ -61,10 +71,14 @@ struct JoinedRows: Sendable {
       joinOwn(record.rows.filter { $0.kind != .object && $0.kind != .typed }, cipher)
       joinTyped(record.rows) { (sealed) throws(PipelineError) in
         let row = try cipher.open(sealed)
-        return ring.opensOnlyPseudonymised && row.facts.type != SeriesCheck.rowType.number
+        return ring.opensOnlyPseudonymised && !Self.gateTypes.contains(row.facts.type)
           ? (row.content.sharedValue, nil) : (row.content.value, row)
       }
-      if ring.opensOnlyPseudonymised { keepSharedParts() }
+      if ring.opensOnlyPseudonymised {
+        // The pseudonymised summary does not say whose values it has.
+        if person != nil { compare(try CaseView.summary(of: record, own).common) }
+        keepSharedParts()
+      }
     } else {
       let share = try cipher.openShare(objectRow)
       keys = ObjectKeys(shared: share.object)
@@ -80,6 +94,12 @@ struct JoinedRows: Sendable {
     }
     // The label of a wider level must not stand in for one that cannot be read.
     if flaw != nil { labels = [:] }
+  }
+
+  /// Compares the original files with their patient. Only the first call has an effect.
+  mutating func compare(_ files: FileMetadata?) {
+    guard let record = exchange(&person, with: nil) else { return }
+    misnaming = record.misnaming(of: files)
   }
 
   /// Verifies at the own site that the parts for other sites decrypt, and agree with the own parts.
@@ -133,7 +153,18 @@ struct JoinedRows: Sendable {
         if facts.parent == lineage.series.bytes { check = try? SeriesCheck(decoding: opened.value) }
         continue
       }
+      if isOwn { noteForGate(opened.value, of: facts) }
       attached.append(AttachedValue(type: facts.type, bytes: opened.value))
+    }
+  }
+
+  private mutating func noteForGate(_ value: [UInt8], of facts: RowFacts) {
+    if facts.type == PatientRecord.rowType.number {
+      person = try? PatientRecord(decoding: value)
+    } else if facts.type == StudyDoubts.rowType.number {
+      let stored = try? StudyDoubts(decoding: value)
+      if stored == nil { isWithheld = true }
+      doubts += stored?.open ?? []
     }
   }
 
@@ -169,6 +200,7 @@ struct JoinedRows: Sendable {
     }
     patient = ""
     plain = [:]
+    attached.removeAll { Self.gateTypes.contains($0.type) }
   }
 
   private mutating func joinShared(_ row: SealedRow, under key: SecretBytes, _ cipher: RowCipher) {

@@ -64,17 +64,28 @@ package struct Media: BrowsableExport {
         .invalidArgument, "media are for one person, and these studies may be of several people")
     }
     for one in series {
-      for var file in one.files {
+      for file in one.files {
         guard file.metadata != nil, !file.isUnreadable else {
           throw RPCError(.notEnoughShadows, "the file \(file.fileID.hex) cannot be read")
         }
-        file.patient = one.row.file.patient
-        guard file.namesStranger else { continue }
-        throw RPCError(
-          .invalidArgument,
-          "the study \(file.studyID.hex) was assigned to another patient, and its files still name"
-            + " the former one; have the PACS send corrected files first")
+        try check(file)
       }
+    }
+  }
+
+  /// Throws if the file's study is in doubt, or if the file names another person than its patient.
+  package static func check(_ file: FileEntry) throws(RPCError) {
+    if let doubt = file.doubts.first {
+      throw RPCError(
+        .invalidArgument,
+        "the study \(file.studyID.hex) is in doubt: \(doubt.reason.clause); staff must decide that"
+          + " first, with 'sfmedir patient show' or under Patients on the page")
+    }
+    guard file.misnaming == .unspecified else {
+      throw RPCError(
+        .invalidArgument,
+        "the study \(file.studyID.hex) was assigned to another patient, and its files still name"
+          + " the former one; have the PACS send corrected files first")
     }
   }
 
@@ -258,25 +269,5 @@ package struct Media: BrowsableExport {
         throw RPCError(.dataLoss, "the file \(request.fileID.hex) was changed in transit")
       }
     }
-  }
-}
-
-extension FileEntry {
-  /// Whether the file states a person who is not its patient, as after a move or a split.
-  fileprivate var namesStranger: Bool {
-    guard let metadata, metadata.dicom != nil, let patient else { return false }
-    let stated = PatientTraits(PatientAlias(statedIn: metadata))
-    // An emergency patient's placeholder names nobody.
-    if stated.isUnidentified || stated.id.isEmpty && stated.nameKey.isEmpty { return false }
-    if isSplitOff { return true }
-    let own = patient.aliases.filter { !$0.isUnconfirmed }.map(PatientTraits.init)
-    // Under one Patient ID, a single other value is a correction. Another given name may be that of
-    // a twin.
-    return !own.isEmpty
-      && !own.contains {
-        $0.difference(from: stated, isStrict: false) == nil
-          || $0.hasID(of: stated) && $0.personalDifferences(from: stated).count == 1
-            && !$0.name.hasOtherGivenName(than: stated.name)
-      }
   }
 }

@@ -10,6 +10,7 @@ package struct Patients: Sendable {
   /// The doubts that wait for staff.
   package struct Doubts: Sendable {
     package var doubts: [OpenDoubt] = []
+    package var studies: [DoubtedStudy] = []
     /// Whether the limit may have cut the list.
     package var hasMore = false
     /// The number of doubts that are omitted because a patient is withheld.
@@ -41,9 +42,27 @@ package struct Patients: Sendable {
         withoutStudies: !withStudies))
     let all = OpenDoubt.all(in: reports)
     let shown = all.filter { $0.patients.allSatisfy(isShown) }
-    let doubtful = reports.count { $0.record?.doubts.isEmpty == false }
-    return Doubts(
-      doubts: shown, hasMore: limit > 0 && doubtful >= limit, withheld: all.count - shown.count)
+    var found = Doubts(doubts: shown, withheld: all.count - shown.count)
+    found.hasMore = limit > 0 && reports.count(where: \.hasDoubts) >= limit
+    for var study in DoubtedStudy.all(in: reports) {
+      guard study.patients.allSatisfy(isShown) else {
+        found.withheld += 1
+        continue
+      }
+      if withStudies, study.doubt.reason == .statements {
+        study.waiting = try await waitingStatements(of: study.study.studyID)
+      }
+      found.studies.append(study)
+    }
+    return found
+  }
+
+  /// Returns the reports and diagnoses of a study that wait for a decision.
+  private func waitingStatements(of study: [UInt8]) async throws -> [String] {
+    let texts: [ReportText] = try await site.replies(
+      to: ImageOwnerMethods.readWaitingStatements, SubjectTarget(name: .id(study)),
+      seconds: Self.seconds)
+    return texts.map(\.text)
   }
 
   /// Returns whom and what an erasure of these ids takes.
@@ -63,6 +82,11 @@ package struct Patients: Sendable {
 
   package func plan(moving names: [String], to patient: String) async throws -> PatientPlan {
     try await PatientPlan(moving: resolve(names), to: resolve([patient])[0])
+  }
+
+  package func plan(answering names: [String], with answer: PatientAct) async throws -> PatientPlan
+  {
+    try await PatientPlan(answering: resolve(names), with: answer)
   }
 
   /// Carries out a plan as the site's command.

@@ -52,6 +52,7 @@ package struct ComparedSeries: Sendable {
       file.patientID == other.file.patientID, file.problem.isEmpty, other.file.problem.isEmpty
     else { return false }
     if file.studyID == other.file.studyID { return true }
+    guard file.doubts.isEmpty, other.file.doubts.isEmpty else { return false }
     if file.patient != nil, other.file.patient != nil {
       return !isProposedForSplit && !other.isProposedForSplit
     }

@@ -1,0 +1,43 @@
+import Cases
+import Messages
+import SiteMessages
+
+extension PatientRecord {
+  /// Returns whether files of this patient name another person, as they do after a move or a split
+  /// (docs/use/patients.md#move-a-study). The gate, sharing and the hand-over all ask this.
+  package func misnaming(of files: FileMetadata?) -> Misnaming {
+    guard let dicom = files?.dicom else { return .unspecified }
+    let isRepeated = aliases.contains { alias in
+      !alias.isUnconfirmed && alias.id == dicom.patientID && alias.name == dicom.patientName
+        && alias.birthDate == dicom.birthDate && alias.sex == dicom.sex
+    }
+    // Most files repeat an alias, and names are slow to compare.
+    if isRepeated { return .unspecified }
+    let stated = PatientTraits(PatientAlias(id: dicom.patientID, of: dicom))
+    // An emergency patient's placeholder names nobody.
+    if stated.isUnidentified || stated.id.isEmpty && stated.nameKey.isEmpty { return .unspecified }
+    let own = traits
+    if own.isEmpty { return isNameless && !stated.id.isEmpty ? .values : .unspecified }
+    if own.contains(where: { mayBe($0, statedAs: stated) }) { return .unspecified }
+    let hasValues = own.contains { alias in
+      alias.hasID(of: stated) && ["", alias.birthDate].contains(stated.birthDate)
+        && ["", alias.sex].contains(stated.sex)
+    }
+    return hasValues ? .name : .values
+  }
+
+  private func mayBe(_ alias: PatientTraits, statedAs stated: PatientTraits) -> Bool {
+    // If a similar patient is known, any value may be the one that tells the two apart.
+    let hasRival = !strangers.isEmpty || !doubtedPatients.isEmpty
+    if alias.difference(from: stated, isStrict: hasRival) == nil { return true }
+    // Under one Patient ID, a single other value is a typing error. Another given name may be that
+    // of a twin.
+    return !hasRival && alias.hasID(of: stated)
+      && alias.personalDifferences(from: stated).count == 1
+      && !alias.name.hasOtherGivenName(than: stated.name)
+  }
+}
+
+extension SharesExamined: TypedValue {
+  public static let rowType = RowType(28, of: SharesExamined.self, history: .none)
+}
