@@ -17,6 +17,15 @@ extension Draft {
     try await settle(loaded: series, change)
   }
 
+  /// Does the same after a decision. A series that has no check yet gets an empty one, so that its
+  /// other copies learn of the decision, and a check in progress notices it.
+  func applyDecisions(to series: SeriesID) async throws {
+    try await load([series.bytes], .everything)
+    guard needsPixelChecks(series) else { return }
+    try await loadPixelChecks(of: [series])
+    try await settle(loaded: series) { _ in }
+  }
+
   /// Does the same for a series whose files and checks are loaded.
   func settle(loaded series: SeriesID, _ change: ((inout CheckedPixels) -> Void)? = nil)
     async throws
@@ -40,10 +49,13 @@ extension Draft {
     if var changed = present {
       let stored = Set(objects.flatMap(found.files(of:)).compactMap { FileID($0.file.fileID) })
       changed.files = changed.files.filter { stored.contains($0.key) }
-      let device = try await fold(&changed, of: series)
-      try await write(summarised(changed, of: series), of: series, device: device)
+      try await loadDecisions(of: series, changed)
+      let kept = try await keepProtections(of: series, &changed)
+      let tokens = fold(&changed, of: series)
+      try await write(summarised(changed, of: series), of: series, tokens: tokens)
       // A move or an objection must not come between.
       depend(on: .series(series))
+      try await spread(kept, from: series, samples: changed.samples)
     }
   }
 
@@ -102,13 +114,13 @@ extension Draft {
     return result
   }
 
-  private func write(_ checks: CheckedPixels, of series: SeriesID, device: [UInt8])
+  private func write(_ checks: CheckedPixels, of series: SeriesID, tokens given: [[UInt8]])
     async throws
   {
     let (check, pages) = checks.rows
     let visible = pictures(of: series).map { checks.files[$0] }
     let givesUp = check.failures >= PixelChecker.maximumFailures
-    var tokens = [device]
+    var tokens = given
     if visible.allSatisfy({ $0 != nil && ($0?.hasFailed == false || givesUp) }) {
       let lacksDetector = visible.contains { $0?.lacksDetector == true }
       tokens += lacksDetector ? [check.marks[0]] : check.marks

@@ -79,8 +79,13 @@ struct PixelChecker: Sendable {
       try await draft.loadPixelChecks(of: all)
       let devices = results.compactMap(\.found.device).map(draft.naming.deviceID)
       try await draft.loadDecisions(of: all, devices: devices)
+      let pixels = results.flatMap(\.found.files).compactMap(\.pixelToken)
+      try await draft.loadProtections(of: all, pixels: pixels)
       for (series, found) in results {
-        try await draft.settle(loaded: series) { $0.add(found, by: detector) }
+        let isCorrected = !draft.copies(in: series).allSatisfy(draft.isVisible)
+        try await draft.settle(loaded: series) {
+          $0.add(found, by: detector, isCorrected: isCorrected)
+        }
       }
       try await writer.commit(draft)
     }
@@ -92,7 +97,7 @@ struct PixelChecker: Sendable {
     async throws -> PixelExaminer.Result
   {
     let examiner = PixelExaminer(
-      keys: owner.keys, master: owner.master, recent: owner.recentFiles,
+      naming: draft.naming, keys: owner.keys, master: owner.master, recent: owner.recentFiles,
       seesText: !eye.detector.isEmpty, look: eye.look)
     let result = try await examiner.examine(files, progress: countFile)
     let all = draft.pictures(of: series)
@@ -130,15 +135,20 @@ extension CheckedPixels {
     check.method == PixelCheck.method && (detector.isEmpty || check.detector == detector)
   }
 
-  fileprivate mutating func add(_ result: PixelExaminer.Result, by detector: String) {
+  /// - Parameter isCorrected: whether the series has removed files. The new files may then correct
+  ///   the name of its device.
+  fileprivate mutating func add(
+    _ result: PixelExaminer.Result, by detector: String, isCorrected: Bool
+  ) {
     if !isCurrent(for: detector) {
-      self = CheckedPixels(
-        SeriesCheck(detector: detector, method: PixelCheck.method, device: check.device))
+      var fresh = SeriesCheck(detector: detector, method: PixelCheck.method, device: check.device)
+      fresh.adopted = check.adopted
+      self = CheckedPixels(fresh)
     }
     var all = files
     for file in result.files { FileID(file.fileID).map { all[$0] = file } }
     files = all
-    check.device = check.device ?? result.device
+    if let device = result.device, isCorrected || check.device == nil { check.device = device }
     if result.files.isEmpty { return }
     check.failures = result.files.contains(where: \.hasFailed) ? check.failures + 1 : 0
   }

@@ -32,6 +32,7 @@ package struct PixelFeature: OwnerFeature {
   package func addJobs(to queue: JobQueue) {
     queue.add(checker.job())
     queue.add(ReviewJob(owner: owner).job())
+    queue.add(FormerChecks(owner: owner).job())
   }
 
   package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {
@@ -42,6 +43,7 @@ package struct PixelFeature: OwnerFeature {
     let committer = Committer(.derive, at: owner, .background(seconds: 600))
     try await committer.attempting { draft in
       try await draft.dropDecisionsAboutErasedFiles()
+      try await draft.dropErasedProtections()
       try await committer.commit(draft)
     }
   }

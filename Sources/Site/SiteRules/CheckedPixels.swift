@@ -9,6 +9,9 @@ extension SeriesCheck: TypedValue {
   /// The token of the series that the review shows.
   package static let noticed = rowType.name(for: Array("noticed".utf8)).id
 
+  /// The present version of `folding`.
+  package static let presentFolding: UInt32 = 1
+
   public var shared: SeriesCheck? { SeriesCheck(method: method, hasText: hasText) }
 
   /// Returns the token of the series whose files are all checked with these versions.
@@ -18,6 +21,11 @@ extension SeriesCheck: TypedValue {
     rowType.name(for: Array("mark \(method) \(detector)".utf8)).id
   }
 
+  /// Returns the token of the series that have these pixels among their samples.
+  package static func token(ofPixels pixels: [UInt8]) -> [UInt8] {
+    rowType.name(for: Array("pixels ".utf8) + pixels).id
+  }
+
   /// The tokens that the row may have as marks.
   package var marks: [[UInt8]] { ["", detector].map { Self.mark(method: method, detector: $0) } }
 
@@ -25,6 +33,27 @@ extension SeriesCheck: TypedValue {
   package func accepted(in present: String) -> Set<Gate.PixelRisk> {
     guard present == collection, !present.isEmpty else { return [] }
     return Set(Gate.PixelRisk.allCases.filter { $0 == .text ? allowsText : allowsFaces })
+  }
+
+  /// Returns those of some files that leave unchanged, as far as this row alone shows that.
+  ///
+  /// - Parameters:
+  ///   - present: the present collection of the series.
+  ///   - tokens: the tokens of the row.
+  package func unaltered(among ids: [FileID], in present: String, tokens: [[UInt8]]) -> [FileID] {
+    if pages == 0 {
+      let findings = CheckedPixels(self)
+      return ids.filter { findings.leavesUnchanged($0, in: present) }
+    }
+    guard tokens.contains(marks[0]) else { return [] }
+    if !tokens.contains(Self.noticed) { return ids }
+    guard folding > 0, !hasManyAltered, collection.isEmpty || collection == present else {
+      return []
+    }
+    let size = CheckedPixels.alteredBytes
+    let listed = Set(
+      stride(from: 0, to: altered.count, by: size).map { Array(altered[$0...].prefix(size)) })
+    return ids.filter { !listed.contains(Array($0.bytes.prefix(size))) }
   }
 
   package func pageNames(of series: SeriesID) -> [RowName] {
@@ -61,6 +90,9 @@ package struct CheckedPixels: Sendable {
   private static let attachedBytes = 1024
   private static let pageBytes = 48 << 10
   fileprivate static let maximumPages: UInt32 = 4000
+  /// The bytes of a file's id in the list `altered`, and the most files in it.
+  fileprivate static let alteredBytes = 4
+  private static let maximumAltered = 256
 
   package init(_ check: SeriesCheck = SeriesCheck(), files: [FileFinding] = []) {
     self.check = check
@@ -101,7 +133,20 @@ package struct CheckedPixels: Sendable {
     }
     row.pages = UInt32(pages.count)
     row.pagesDigest = Self.digest(of: pages.map { $0.encoded() })
+    let altered =
+      pages.isEmpty ? [] : files.keys.filter { !leavesUnchanged($0, in: check.collection) }
+    row.hasManyAltered = altered.count > Self.maximumAltered
+    row.altered =
+      row.hasManyAltered ? [] : altered.sorted().flatMap { $0.bytes.prefix(Self.alteredBytes) }
     return (row, pages)
+  }
+
+  /// The tokens by which a series with the same pictures under other UIDs finds this one. The
+  /// lowest ones are the same in both.
+  package var samples: [[UInt8]] {
+    let all = Set(files.values.compactMap(\.pixelToken))
+    let lowest = all.sorted { $0.lexicographicallyPrecedes($1) }.prefix(4)
+    return lowest.map { SeriesCheck.token(ofPixels: $0) }
   }
 
   package func pixels(of file: FileID?) -> Gate.Pixels {
@@ -119,6 +164,10 @@ package struct CheckedPixels: Sendable {
       accepted: check.accepted(in: collection))
     known.paints = true
     return Gate.decide(known, for: .research)
+  }
+
+  fileprivate func leavesUnchanged(_ file: FileID, in collection: String) -> Bool {
+    (try? verdict(on: file, in: collection).get())?.boxes.isEmpty == true
   }
 
   private static func digest(of pages: [[UInt8]]) -> [UInt8] {

@@ -7,11 +7,17 @@ extension FileFinding {
   /// The `failure` of a file in which only a head was looked for.
   package static let withoutDetector = "no text detector"
 
+  /// The `pixels` of a file whose pixels prove nothing, because other pictures have them too.
+  package static let commonPixels: [UInt8] = [0]
+
   /// The most boxes of a file, so that its finding fits into a row.
   private static let maximumBoxes = 512
 
   package var lacksDetector: Bool { failure == Self.withoutDetector }
   package var hasFailed: Bool { !failure.isEmpty && !lacksDetector }
+
+  /// The token by which another copy of the picture is recognised, or nil if there is none.
+  package var pixelToken: [UInt8]? { pixels.count == ObjectLimits.tokenBytes ? pixels : nil }
 
   /// Whether the file has text, or nothing has shown that it has none.
   package var mayHaveText: Bool {

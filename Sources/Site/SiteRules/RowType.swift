@@ -71,6 +71,7 @@ public struct RowType: Sendable {
     DerivedAttributes.rowType,
     Tombstones.rowType, KeptOut.rowType,
     ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,
+    KeptProtection.rowType,
     SeriesCheck.rowType, FindingsPage.rowType,
     FormsRenewed.rowType,
     TrainingRecord.rowType,

@@ -80,6 +80,11 @@ package final class StoredCopies {
     return (file, masters.source(of: file.id, in: object) { [context = draft.context] in context })
   }
 
+  /// Returns the identity of an opened copy.
+  package func identity(of copy: FileCopy) -> FileIdentity? {
+    opened[copy.file.fileID]?.file.identity
+  }
+
   /// Whether ``open(_:)`` has found the copy.
   package func has(_ copy: FileCopy) -> Bool { opened[copy.file.fileID] != nil }
 }

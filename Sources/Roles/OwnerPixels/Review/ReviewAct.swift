@@ -17,6 +17,8 @@ struct ReviewAct {
     var series: SeriesID?
     /// The picture that the person has named, if any.
     var picture: ReviewPicture?
+    /// For a series: when its latest file was stored, in milliseconds.
+    var latestMilliseconds: UInt64 = 0
   }
 
   private let draft: Draft
@@ -86,6 +88,9 @@ struct ReviewAct {
       (target.decision.added + target.decision.cleared).filter { $0.isNamed(by: named) }
     }
     var next = target.decision.applying(sized)
+    if change.setsVerdict, next.scope == .series {
+      next.seenUntilMilliseconds = next.isRelease ? target.latestMilliseconds : 0
+    }
     if next.scope == .diagnosis { next.title = next.isRelease ? change.diagnosis : "" }
     guard max(next.added.count, next.cleared.count) <= ReviewDecision.maximumBoxes else {
       throw RPCError(
@@ -164,19 +169,24 @@ struct ReviewAct {
     let pictures = try await ReviewPictures.load(subject, into: draft)
     let picture = pictures[pictures.count / 2]
     let series = try SeriesID(received: picture.seriesID)
+    let checks = draft.pixelChecks(of: series)
+    let decided = draft.decisions(of: series, checks)
     var target: Target
     switch change.scope == .unspecified ? ReviewScope(of: change.id) : change.scope {
     case .device: return try await device(picture.deviceID, of: picture)
     case .series:
-      target = try await stored(
-        .decision(series.bytes), else: ReviewDecision(scope: .series, subject: series.bytes))
+      target = Target(
+        name: .decision(series.bytes),
+        decision: decided.ofSeries ?? ReviewDecision(scope: .series, subject: series.bytes))
+      if change.resets { target.decision.overrule(decided.partial) }
+      target.latestMilliseconds = draft.copies(in: series).map(\.storedAt.milliseconds).max() ?? 0
     default:
-      guard let file = draft.visibleFiles(of: subject).first?.file else {
+      guard let file = draft.reviewedCopy(of: subject)?.file else {
         throw TargetResolver.notStored
       }
       let name = RowName.decision(about: file, in: series)
       try await draft.load(row: name)
-      target = Target(name: name, decision: draft.decision(about: file, in: series) ?? .init())
+      target = Target(name: name, decision: decided.ofFile(file, nil) ?? ReviewDecision())
       target.decision.scope = .file
       target.decision.subject = file.fileID
     }
@@ -194,7 +204,9 @@ struct ReviewAct {
     target.picture = picture
     guard target.decision.title.isEmpty else { return target }
     var device = picture?.device
-    if device == nil { device = try await draft.owner.checks(withToken: id).first?.check.device }
+    if device == nil {
+      device = try await draft.owner.checks(withToken: id).first { $0.device == id }?.check.device
+    }
     guard let device else { throw RPCError(.notStored, "there is no such device") }
     target.decision.title = device.title
     return target

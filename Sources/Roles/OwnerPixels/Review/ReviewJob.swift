@@ -115,7 +115,7 @@ extension Draft {
         ReviewWork(deviceID: device, isPending: true), parent: nil,
         tokens: [Runtime.entropy.bytes(ObjectLimits.tokenBytes)])
     }
-    for one in series.sorted() { try await settle(one) }
+    for one in series.sorted() { try await applyDecisions(to: one) }
   }
 
   /// Replaces the deletion of a decision by an empty one. Masters list no deleted rows, so the

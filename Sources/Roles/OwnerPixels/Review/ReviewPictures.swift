@@ -74,6 +74,9 @@ struct ReviewPictures {
         try await Self.load(part, into: draft)
         try await draft.loadDecisions(of: part, devices: [selection.deviceID])
         for one in part {
+          if let checks = draft.pixelChecks(of: one), !checks.check.borrowedDigest.isEmpty {
+            try await draft.loadDecisions(of: one, checks)
+          }
           add(Self.joined(Self.pictures(of: one, in: draft).filter { $0.reason != .unspecified }))
         }
       }
@@ -84,11 +87,13 @@ struct ReviewPictures {
   }
 
   /// Loads the series of a file or a series with its decisions, and returns at least one picture.
+  /// These are removed files if the subject has no others, because a data set may still give them
+  /// out.
   static func load(_ subject: Subject, into draft: Draft) async throws -> [ReviewPicture] {
     try await draft.load([subject.bytes], .samples)
     let object =
       subject.level == .file
-      ? draft.visibleFiles(of: subject).first?.object : draft.found.objects(of: subject).first
+      ? draft.reviewedCopy(of: subject)?.object : draft.found.objects(of: subject).first
     guard let series = object?.lineage.series else { throw TargetResolver.notStored }
     // The page must not confirm that a withheld patient has a file.
     if object?.view?.isWithheld == true, draft.context.standIn == nil {
@@ -98,9 +103,9 @@ struct ReviewPictures {
     guard draft.needsPixelChecks(series) else {
       throw RPCError(.failedPrecondition, "synthetic pictures are neither checked nor reviewed")
     }
-    let device = draft.pixelChecks(of: series)?.check.device.map(draft.naming.deviceID)
-    try await draft.loadDecisions(of: [series], devices: device.map { [$0] } ?? [])
-    let found = pictures(of: series, in: draft).filter {
+    try await draft.loadDecisions(of: series, draft.pixelChecks(of: series))
+    let isRemoved = draft.visibleFiles(of: subject).isEmpty
+    let found = pictures(of: series, in: draft, withRemoved: isRemoved).filter {
       subject.level == .series || $0.fileID == subject.bytes
     }
     guard !found.isEmpty else { throw TargetResolver.notStored }
@@ -113,22 +118,25 @@ struct ReviewPictures {
   }
 
   /// Returns a picture for each visible file of a series, in the order of their Instance Numbers.
-  private static func pictures(of series: SeriesID, in draft: Draft) -> [ReviewPicture] {
+  private static func pictures(of series: SeriesID, in draft: Draft, withRemoved: Bool = false)
+    -> [ReviewPicture]
+  {
     let checks = draft.pixelChecks(of: series)
+    let decided = draft.decisions(of: series, checks)
     let device = checks?.check.device
     let deviceID = device.map(draft.naming.deviceID) ?? []
     let hasSkull = checks?.files.values.contains(where: \.isHead) == true
     let collection = draft[.series(series)].facts.collection
-    let copies = draft.visibleFiles(of: .series(series)).filter {
-      $0.object.view?.isWithheld == false
-    }
+    let ofDevice: ReviewDecision? = draft[.decision(deviceID)].value()
+    let files = withRemoved ? draft.copies(in: series) : draft.visibleFiles(of: .series(series))
+    let copies = files.filter { $0.object.view?.isWithheld == false }
     let ordered = copies.map { (place: $0.place, copy: $0) }.sorted { $0.place < $1.place }
     return ordered.map(\.copy).compactMap { copy in
       guard let id = FileID(copy.file.fileID) else { return nil }
       var picture = ReviewPicture(of: copy, among: copies.count)
       picture.deviceID = deviceID
       picture.device = device
-      picture.decisions = draft.decisions(file: copy.file, series: series, device: deviceID).all
+      picture.decisions = decided.decisions(about: copy, checks, device: ofDevice).all
       let stays = copy.object.common.staysAtSite
       let verdict = checks?.verdict(on: id, in: collection) ?? .failure(.unchecked)
       picture.describe(

@@ -18,6 +18,7 @@ package final class RecentFiles: Sendable {
     /// What rebuilds the original, or nil if `shared` is the original.
     fileprivate let remainder: [UInt8]?
     let metadata: FileMetadata
+    let identity: FileIdentity?
 
     /// Rebuilds the file as it was uploaded. This is CPU-bound.
     package var original: [UInt8]? {
@@ -70,7 +71,7 @@ package final class RecentFiles: Sendable {
       }
       let file = File(
         shared: prepared.bytes, remainder: description.needsRemainder ? description.remainder : nil,
-        metadata: description.metadata)
+        metadata: description.metadata, identity: description.identity)
       entries.withLock { [uses] entries in
         entries.remove(prepared.id)
         guard entries.hasRoom(forBytes: file.memoryBytes) else { return }

@@ -20,6 +20,7 @@ package struct PixelExaminer: Sendable {
     package var device: ReviewDevice?
   }
 
+  private let naming: SiteNaming
   private let keys: KeySource
   private let master: ServiceClient
   private let recent: RecentFiles?
@@ -30,9 +31,10 @@ package struct PixelExaminer: Sendable {
   ///   - recent: the files that need not be fetched.
   ///   - seesText: whether `look` has a text detector.
   package init(
-    keys: KeySource, master: ServiceClient, recent: RecentFiles? = nil, seesText: Bool,
-    look: @escaping Look
+    naming: SiteNaming, keys: KeySource, master: ServiceClient, recent: RecentFiles? = nil,
+    seesText: Bool, look: @escaping Look
   ) {
+    self.naming = naming
     self.recent = recent
     self.keys = keys
     self.master = master
@@ -99,8 +101,12 @@ package struct PixelExaminer: Sendable {
     /// The form that leaves the site, or nil if the file is not looked at.
     var bytes: [UInt8]?
 
-    init(_ id: FileID, _ metadata: FileMetadata, header: DataSet?, bytes: [UInt8]? = nil) {
+    init(
+      _ id: FileID, _ metadata: FileMetadata, header: DataSet?, pixels: [UInt8],
+      bytes: [UInt8]? = nil
+    ) {
       finding = FileFinding(of: id, metadata, header: header)
+      finding.pixels = pixels
       device = ReviewDevice(of: metadata, header: header)
       declaresText = header?.string(DicomTag(0x0028, 0x0301, .cs))?.uppercased() == "YES"
       self.bytes = bytes
@@ -111,8 +117,9 @@ package struct PixelExaminer: Sendable {
   private func fetch(from rest: inout ArraySlice<FileID>) async throws -> [Fetched] {
     if let id = rest.first, let file = recent?.file(id, for: .pixelCheck) {
       rest = rest.dropFirst()
+      let pixels = naming.token(ofPixels: file.identity)
       return try await compute {
-        [Fetched(id, file.metadata, header: file.attributes, bytes: file.shared)]
+        [Fetched(id, file.metadata, header: file.attributes, pixels: pixels, bytes: file.shared)]
       }
     }
     let others = rest.prefix(FetchBatch.maximumFiles).dropFirst()
@@ -161,7 +168,8 @@ package struct PixelExaminer: Sendable {
   ) async throws -> Fetched {
     let source = MasterReads(leader: master).source(of: file.id, in: object) { context }
     let header = try await file.attributes(from: source)
-    var fetched = Fetched(file.id, file.metadata, header: header)
+    var fetched = Fetched(
+      file.id, file.metadata, header: header, pixels: naming.token(ofPixels: file.identity))
     guard file.description.shared.fileBytes <= OpenedFile.maximumCheckedBytes else {
       fetched.finding.failure = "the file is too large"
       return fetched

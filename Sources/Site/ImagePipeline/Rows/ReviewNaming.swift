@@ -1,7 +1,9 @@
 import Base
 import Cases
+import Dicom
 import Messages
 import SiteMessages
+import SiteRules
 
 /// The ids of the subjects of a review that are no files (docs/formats/ids.md#tokens).
 extension SiteNaming {
@@ -13,6 +15,15 @@ extension SiteNaming {
     var id = token(.review, ["device"] + values)
     id[0] = ReviewScope.deviceDigit << 4 | id[0] & 15
     return id
+  }
+
+  /// Returns the `pixels` of a file's finding. Blank pictures and masks of strangers can be equal.
+  package func token(ofPixels identity: FileIdentity?) -> [UInt8] {
+    let common = [Exclusion.blank, .mask].map(\.description)
+    guard let identity, let metadata = identity.metadata, metadata.width > 0,
+      !identity.contentDigest.isEmpty, !common.contains(metadata.noCase)
+    else { return FileFinding.commonPixels }
+    return token(.review, ["pixels", identity.contentDigest.hex])
   }
 
   /// Returns the token under which a decision about a diagnosis is stored.

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Messages
 import SiteMessages
 
@@ -11,14 +12,45 @@ extension ReviewDecision: TypedValue {
   package var isRelease: Bool { verdict == .release || verdict == .releaseUnpainted }
 
   /// Whether the decision says nothing, so that it needs no row.
-  package var isEmpty: Bool { verdict == .unspecified && added.isEmpty && cleared.isEmpty }
+  package var isEmpty: Bool {
+    verdict == .unspecified && added.isEmpty && cleared.isEmpty && overruled.isEmpty
+  }
 
-  /// The part that also holds for another copy of the same instance. Its pixels may differ, so it
-  /// gets only what protects.
+  /// Whether the decision keeps pixels from leaving.
+  package var protects: Bool { verdict == .block || !added.isEmpty }
+
+  /// The part that also holds for another copy of the same picture.
   package var forOtherCopy: ReviewDecision {
-    ReviewDecision(
-      scope: scope, subject: subject, verdict: verdict == .block ? .block : .unspecified,
-      added: added)
+    func follows(_ attachment: StudyAttachment) -> Bool {
+      attachment.fate(at: .correction) == .follows
+    }
+    var other = ReviewDecision(scope: scope, subject: subject)
+    if follows(verdict == .block ? .block : .release) { other.verdict = verdict }
+    if follows(.box) { other.added = added }
+    if follows(.release) { other.cleared = cleared }
+    other.overruled = overruled
+    return other
+  }
+
+  /// The name by which another decision overrules this one. It changes with what protects.
+  package var stamp: [UInt8] { Array(sha256(forOtherCopy.encoded()).prefix(12)) }
+
+  /// Returns the decision with the blocks and boxes of decisions about other copies, which it then
+  /// overrules. So a person can change what a picture has borrowed.
+  package func takingOver(_ others: [ReviewDecision]) -> ReviewDecision {
+    var whole = self
+    for other in others {
+      if other.verdict == .block { whole.verdict = .block }
+      whole.added += other.added.filter { !whole.added.contains($0) }
+    }
+    whole.overrule(others)
+    return whole
+  }
+
+  /// Ends these decisions about other copies for the pictures of this one.
+  package mutating func overrule(_ others: [ReviewDecision]) {
+    for stamp in others.map(\.stamp) where !overruled.contains(stamp) { overruled.append(stamp) }
+    overruled = overruled.suffix(Self.maximumBoxes)
   }
 
   /// Returns the decision after a change. A repeated change has no further effect.
@@ -29,6 +61,7 @@ extension ReviewDecision: TypedValue {
       }
     }
     var next = change.resets ? ReviewDecision(scope: scope, subject: subject, title: title) : self
+    next.overruled = overruled
     if change.setsVerdict { next.verdict = change.verdict }
     next.added = joined(next.added, change.add)
     next.cleared = joined(next.cleared, change.clear)
@@ -49,6 +82,13 @@ extension ReviewDecision: TypedValue {
       if count > 0 { parts.append("\(verb) \(count == 1 ? "a box" : "\(count) boxes")") }
     }
     if parts.isEmpty, old.subject != new.subject { parts = ["decided for the present copy"] }
+    if parts.isEmpty, old.seenUntilMilliseconds != new.seenUntilMilliseconds {
+      parts = ["decided for the present files"]
+    }
+    if parts.isEmpty, old.overruled != new.overruled {
+      let ends = new.overruled.contains { !old.overruled.contains($0) }
+      parts = ["the decisions about other copies \(ends ? "no longer hold" : "hold again")"]
+    }
     guard !parts.isEmpty else { return nil }
     return "\(named.subjectText(titled: new.title.isEmpty ? old.title : new.title)): "
       + parts.joined(separator: ", ")
@@ -70,6 +110,19 @@ extension ReviewDecision: TypedValue {
     case .block: "blocked"
     default: "no longer decided"
     }
+  }
+}
+
+extension RowName {
+  /// Returns the row of the decision about a series, a device or a diagnosis.
+  package static func decision(_ subject: [UInt8]) -> RowName {
+    ReviewDecision.rowType.name(for: subject)
+  }
+
+  /// Returns the row of the decision about a file. It is named after the instance, so that the
+  /// copies in one series share it.
+  package static func decision(about file: ObjectFile, in series: SeriesID) -> RowName {
+    decision(series.bytes + PictureName(file, nil).instance)
   }
 }
 
