@@ -10,7 +10,9 @@ import SiteRules
 /// Applies the rules of retention to stored studies. It reads the masters' present records, and no
 /// file and no index.
 struct DueSurvey {
-  private let call: RetentionCall
+  private let context: CallContext
+  /// Sends one part of the answer.
+  private let answer: @Sendable (RetentionReply) async throws -> Void
   private let owner: Owner
   private let rules: [RetentionRule]
   /// The sure date, as the number YYYYMMDD.
@@ -31,7 +33,7 @@ struct DueSurvey {
     }
     let clock = try await RetentionClock(in: draft)
     var survey = DueSurvey(
-      call: call, owner: draft.owner, rules: try await draft.rules(),
+      context: call.context, answer: call.send, owner: draft.owner, rules: try await draft.rules(),
       today: RetentionPeriod.day(at: clock.sureTime))
     if !question.studyIDs.isEmpty {
       var studies: [StudyRetention] = []
@@ -50,12 +52,27 @@ struct DueSurvey {
     try await call.send(reply)
   }
 
+  /// Returns the verdict on a study that a rule fits and that is not due, or else nil.
+  static func keeping(_ study: StudyID, in draft: Draft) async throws -> StudyRetention? {
+    let rules = try await draft.rules()
+    if rules.isEmpty { return nil }
+    let clock = try await RetentionClock(in: draft)
+    var survey = DueSurvey(
+      context: draft.context, answer: { _ in }, owner: draft.owner, rules: rules,
+      today: RetentionPeriod.day(at: clock.sureTime))
+    guard let verdict = try await survey.judge([Subject.study(study)]).first,
+      !survey.byRule.isEmpty
+    else { return nil }
+    // Masters refuse the removal of a study that only a hold keeps.
+    return verdict.state == .due || verdict.state == .held ? nil : verdict
+  }
+
   private mutating func judgeSite(sendsAll: Bool) async throws {
     // No row has this mark, so the masters list all patients.
     let everybody = UnmarkedSubjects(level: .patient, token: DateAnchor.rowType.mark(ofVersion: 0))
     var request = ReadRowsRequest(selection: .unmarked(everybody))
     repeat {
-      let replies = try await owner.rows.collect(MasterCloudMethods.readRows, request, call.context)
+      let replies = try await owner.rows.collect(MasterCloudMethods.readRows, request, context)
       let patients = replies.flatMap(\.subjectIDs).compactMap { Subject($0) }
       var studies: [StudyRetention] = []
       for part in patients.parts(of: Self.subjectsAtOnce) { studies += try await judge(part) }
@@ -80,15 +97,15 @@ struct DueSurvey {
       }
     }
     for part in studies.filter({ !onlyDue || $0.state == .due }).parts(of: Self.studiesInReply) {
-      call.context.audit(files: part.map(\.studyID))
-      try await call.send(RetentionReply(studies: part))
+      context.audit(files: part.map(\.studyID))
+      try await answer(RetentionReply(studies: part))
     }
   }
 
   /// Returns a hold for each study whose erasure would take a held copy in another study. The
   /// masters answer for a whole order, so this halves the list.
   private func holds(againstErasing ids: [[UInt8]]) async throws -> [[UInt8]: LegalHold] {
-    let draft = try Draft(at: owner, call.context)
+    let draft = try Draft(at: owner, context)
     guard let hold = try await draft.holds(against: ErasureOrder(subjectIDs: ids)).first else {
       return [:]
     }
@@ -104,7 +121,7 @@ struct DueSurvey {
   /// A study whose files are all removed expires by itself, and is left out unless a data set
   /// keeps it.
   private mutating func judge(_ subjects: [Subject]) async throws -> [StudyRetention] {
-    let draft = try Draft(at: owner, call.context)
+    let draft = try Draft(at: owner, context)
     try await draft.load(subjects.map(\.bytes), .objects)
     let register = PatientRegister(draft)
     let objects = subjects.flatMap(draft.found.objects(of:))
@@ -137,7 +154,7 @@ struct DueSurvey {
     var series: Set<SeriesID> = []
     for part in studies.parts(of: RowLimits.targets) {
       let request = ReadRowsRequest(selection: .datasets(DatasetRowSelection(subjects: part)))
-      let rows = try await owner.rows.read(request, call.context).rows
+      let rows = try await owner.rows.read(request, context).rows
       series.formUnion(rows.compactMap { SeriesID($0.facts?.parent ?? []) })
     }
     return series

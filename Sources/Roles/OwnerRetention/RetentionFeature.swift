@@ -7,7 +7,7 @@ package struct RetentionFeature: OwnerFeature {
 
   package init(_ owner: Owner) { self.owner = owner }
 
-  package var commitRules: [any CommitRule] { [HoldRule()] }
+  package var commitRules: [any CommitRule] { [HoldRule(), ExpiryRule()] }
 
   package var carriers: [any AttachmentCarrier] { [HoldCarrier()] }
 

@@ -38,6 +38,7 @@ extension Reason {
   /// The reasons for which an owner drops a file, so that its sender does not try again.
   public static let ofDrops: [Reason] = [
     .instanceErased, .instanceRejected, .instanceRemoved, .instanceReplaced, .ownAnswer,
+    .stillKept,
   ]
 
   fileprivate var dropWords: String? {
@@ -47,6 +48,7 @@ extension Reason {
     case .instanceRemoved: "removed"
     case .instanceReplaced: "replaced by a newer version"
     case .ownAnswer: "made by SFMedIR"
+    case .stillKept: "against a rule of retention"
     default: nil
     }
   }

@@ -64,6 +64,7 @@ extension AuditSettings {
     // Events of the owner.
     "dropped files": .init("dropped", .received),
     "refused files": .init("refused", .received),
+    "kept files": .init("kept against a note", .security),
     // Events of the gateway.
     "received objects": .init("received objects", .received),
     "sent objects": .init("sent objects", .sent),

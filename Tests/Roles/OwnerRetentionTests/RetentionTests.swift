@@ -158,6 +158,35 @@ import Testing
     #expect(try await due().isEmpty)
   }
 
+  /// Stores the two slices that a note names, and sends a note with this reason.
+  private func reject(_ code: String, date: String, by role: Role = .gateway) async throws
+    -> StoreReply
+  {
+    try await fixture.store(all: [1, 2].map { slice($0, [.studyDate: date]).file() })
+    var set = note
+    set.set(
+      DicomTag(0x0040, 0xA043, .sq), items: [DataSet([.codeValue: code, .codingScheme: "DCM"])])
+    return try await fixture.called(by: role, "pacs").store(set)
+  }
+
+  @Test(arguments: [Role.gateway, .web, .uploader], ["20200304", ""])
+  func noNoteOfExpiryShortensARule(role: Role, date: String) async throws {
+    try await keep(years: 30)
+    let reply = try await reject("113039", date: date, by: role)
+    #expect(reply.droppedReason == "StillKept" && reply.removedIDs.isEmpty)
+    #expect(reply.dropped.contains(date.isEmpty ? "date is unknown" : "until 2050-03-04"))
+    let files = try await fixture.listed()
+    #expect(files.count == 2)
+    let events = fixture.network.audit.events.filter { $0.action == "kept files" }
+    #expect(events.map(\.files) == [[files[0].studyID]])
+  }
+
+  @Test(arguments: [("113039", 0), ("113039", 5), ("113001", 30), ("113037", 30), ("113038", 30)])
+  func aNoteRemovesWhatIsDueOrWrong(code: String, years: Int) async throws {
+    if years > 0 { try await keep(years: UInt32(years)) }
+    #expect(try await reject(code, date: "20050607").removedIDs.count == 2)
+  }
+
   @Test func aRuleIsReplacedByItsNameAndIsInTheHistory() async throws {
     try await keep(years: 10)
     try await keep(years: 30)

@@ -16,6 +16,9 @@ package protocol CommitRule: Sendable {
   func typedNames(forStoring file: FileMetadata, in series: SeriesID, _ naming: SiteNaming)
     -> [[UInt8]]
 
+  /// Throws if files of a study must stay although a rejection note declares them expired.
+  func checkExpiry(of study: StudyID, in draft: Draft) async throws
+
   /// Drafts what follows from the files of an upload, before their object is sealed.
   ///
   /// - Parameter replaced: the number of stored files of the series whose place they take.
@@ -55,6 +58,7 @@ extension CommitRule {
     _ files: [PreparedFile], to series: SeriesID, replacing replaced: Int, in draft: Draft
   ) {}
 
+  package func checkExpiry(of study: StudyID, in draft: Draft) async throws {}
   package func refresh(_ series: SeriesID, in draft: Draft) async throws {}
 
   package func complete(_ draft: Draft, storing record: ObjectRecord?, for action: RowAction)

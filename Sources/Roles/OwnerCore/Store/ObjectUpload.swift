@@ -214,6 +214,9 @@ struct ObjectUpload {
       try await draft.load(note.rejectedInstances, .samples)
       let files = Set(note.rejectedInstances).flatMap(draft.found.copies)
         .filter { $0.object.view?.lineage.study == study && draft.isVisible($0) }
+      if note.declaresExpiry, let stored = files.first?.object.lineage.study {
+        for rule in owner.commitRules { try await rule.checkExpiry(of: stored, in: draft) }
+      }
       draft.set(files, removed: true)
       try await TombstoneLedger(draft).record(.rejected)
       try await committer.commit(draft)

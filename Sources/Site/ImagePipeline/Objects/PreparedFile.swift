@@ -40,6 +40,8 @@ public struct PreparedFile: Sendable {
   public var metadata: FileMetadata { description.metadata }
   public var identity: FileIdentity { description.identity ?? FileIdentity(metadata: metadata) }
   var salt: [UInt8] { spooled?.salt ?? identity.salt }
+  /// Whether the file is a rejection note with the reason that the sender's retention has expired.
+  public var declaresExpiry: Bool { !rejectedInstances.isEmpty && refusedInstances.isEmpty }
   public var memoryBytes: Int { bytes.count + description.remainder.count }
 
   /// The file's metadata, with the labels of its upload applied.
