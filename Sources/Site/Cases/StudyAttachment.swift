@@ -59,7 +59,9 @@ package enum StudyAttachment: CaseIterable, Sendable {
     case .objection, .hold, .block, .box, .doubt: protection(at: event)
     case .report, .diagnosis: event == .otherPerson ? .staysWithPerson : Self.statement(at: event)
     case .label, .mark, .listEntry: Self.statement(at: event)
-    case .placeInSet: event == .removal ? .follows : Self.statement(at: event)
+    // A set is frozen, so it keeps the very files that it has cited.
+    case .placeInSet:
+      event == .correction || event == .otherPerson ? .staysWithCopy : Self.statement(at: event)
     case .release: event == .correction ? .staysWithCopy : Self.statement(at: event)
     case .features, .pixelFindings, .pseudonymisedForm: Self.derived(at: event)
     }

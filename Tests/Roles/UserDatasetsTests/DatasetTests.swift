@@ -117,6 +117,24 @@ import UserTestSupport
     await fixture.stop()
   }
 
+  @Test func aCaseStaysUnderNewUIDsUnlessTheseAreOfAnotherPerson() async throws {
+    try await freeze()
+    func refile(_ at: Int, to patient: Int) async throws {
+      try await fixture.site.remove(.series(lineage(at).series))
+      let files = try [2 * at + 2, 2 * at + 3].map { index -> [UInt8] in
+        let uid = "1.4.\(at + 1).\(index)"
+        return try scan(index, patient: patient, [.instanceUID: uid, .seriesUID: "1.9.\(at)"])
+      }
+      _ = try await fixture.site.store(files)
+    }
+    try await refile(0, to: 1)
+    #expect(try await read().card.droppedCases == 0)
+    try await refile(1, to: 9)
+    #expect(try await read().card.droppedCases == 1)
+    #expect(await bytes(objects[1].fileIDs[0], at: reader.reading(frozen: false)) == nil)
+    await fixture.stop()
+  }
+
   @Test func aLaterVersionKeepsThePartsAndARepeatedCallMakesNone() async throws {
     let request = [UInt8](repeating: 1, count: 16)
     let first = try await freeze { $0.request = request }

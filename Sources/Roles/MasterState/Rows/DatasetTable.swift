@@ -48,8 +48,9 @@ package struct DatasetTable: StateTable {
     Set(try names(in: series).flatMap(files))
   }
 
-  /// Returns a removed copy of a file that a set keeps, or nil. A correction may have given its
-  /// instance to another patient, so the objection of that patient counts too.
+  /// Returns a removed copy of a file that a set keeps, or nil. The objection of each patient with
+  /// a copy of its instance counts. If a correction has given the instance to another patient under
+  /// new UIDs, the copy would show it as the former one's, and is left out.
   package func removedCopy(of id: FileID, in objectID: ObjectID?) throws -> (
     ObjectFile, ObjectEntry
   )? {
@@ -58,8 +59,11 @@ package struct DatasetTable: StateTable {
       let entry = try objectTable.entry(copy.objectID), try keptFiles(in: entry.series).contains(id)
     else { return nil }
     let others = try fileTable.copies(named: copy.file.instanceToken, at: site)
-    let isWithheld = try others.contains { try objectTable.entry($0.objectID)?.isWithheld == true }
-    return isWithheld ? nil : (copy.file, entry)
+    for other in others {
+      guard let place = try objectTable.entry(other.objectID) else { continue }
+      if place.isWithheld || other.file.isVisible && place.patient != entry.patient { return nil }
+    }
+    return (copy.file, entry)
   }
 
   /// Throws unless each file that a new row keeps is visible in its series. So no set loses a file
