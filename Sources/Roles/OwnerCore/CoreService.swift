@@ -1,4 +1,5 @@
 import Base
+import Jobs
 import Messages
 import RPC
 import SiteMessages
@@ -10,10 +11,12 @@ package struct CoreService: OwnerFeature {
 
   package init(_ owner: Owner) { self.owner = owner }
 
-  package var commitRules: [any CommitRule] { [SettledDoubts(), DiagnosisRule(), PatientRule()] }
+  package var commitRules: [any CommitRule] {
+    [SettledDoubts(), DiagnosisRule(), PatientRule(), ListCarrier()]
+  }
 
   package var carriers: [any AttachmentCarrier] {
-    [ObjectionCarrier(), DoubtCarrier(), LabelCarrier()]
+    [ObjectionCarrier(), DoubtCarrier(), LabelCarrier(), ListCarrier()]
   }
 
   package func register(on router: inout Router) {
@@ -43,6 +46,8 @@ package struct CoreService: OwnerFeature {
     router.unary(ImageOwnerMethods.listEntries) { try await listEntries($0, $1) }
     router.unary(ImageOwnerMethods.completeID) { try await owner.listing.complete($0, $1) }
   }
+
+  package func addJobs(to queue: JobQueue) { queue.add(ListCarrier.job(at: owner)) }
 
   package func start(on workers: Workers) {
     owner.damage.start(on: workers)

@@ -73,7 +73,7 @@ public struct RowType: Sendable {
     ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,
     KeptProtection.rowType,
     SeriesCheck.rowType, FindingsPage.rowType,
-    FormsRenewed.rowType,
+    FormsRenewed.rowType, ListsFollowed.rowType,
     TrainingRecord.rowType,
     ReportPart.rowType, ReportsExamined.rowType, WaitingPart.rowType,
     LegalHold.rowType, RetentionRule.rowType, DateAnchor.rowType,

@@ -86,6 +86,8 @@ struct PassageWork {
   /// The files of an upload, by the ids of the copies that they replace.
   var arriving: [[UInt8]: Successor] = [:]
   var carried: Set<Key> = []
+  /// The ids of the replaced copies, whose entries in lists follow after the commit.
+  var replacedEntries: Set<[UInt8]> = []
   /// The studies that lose stored files to another patient, until an alarm has named them.
   var unreported: Set<StudyID> = []
 }

@@ -127,7 +127,8 @@ package enum RowField: Hashable {
         Set((before.content.labels + after.content.labels).compactMap(group)).sorted()
           .map { .label($0) }
       case .consent: [.withheld]
-      case .list: [.list]
+      // An entry that follows its instance is the same entry.
+      case .list: after.content.action == .derive ? [] : [.list]
       case .typed: after.typedChange(from: before) == nil ? [] : [.value]
       // The first version of these rows belongs to an upload.
       case _ where before.version == 0: []
