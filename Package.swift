@@ -401,7 +401,7 @@ package.targets += layer(
     "TestSupport", "UserCore", "UserTestSupport", "UserViewing"]),
   .testTarget(name: "ImageUserTests", dependencies: ["Base", "Cases", "Dicom", "ImageOwner",
     "ImagePipeline", "ImageTestSupport", "Messages", "OwnerCore", "RPC", "SiteClient",
-    "SiteMessages", "TestScheduling", "TestSupport", "UserCore", "UserTestSupport"]),
+    "SiteMessages", "SiteRules", "TestScheduling", "TestSupport", "UserCore", "UserTestSupport"]),
   .testTarget(name: "KeyControlTests", dependencies: ["Audit", "Base", "DaemonSupport",
     "Enrollment", "KeyControl", "Keys", "Messages", "RPC", "TestScheduling", "TestSupport",
     logging], resources: [.copy("Resources")]),

@@ -58,7 +58,11 @@ struct FilingRule: CommitRule {
         return old.version > 0 && old.facts.parent != row.facts.parent ? Subject(row.name.id) : nil
       }
       let states = [old, row].map { $0.value(StudyDoubts.self)?.open.isEmpty == false }
-      if states[0] != states[1] { return Subject(states[0] ? old.facts.parent : row.facts.parent) }
+      if states[0] != states[1] {
+        let study = RowName(.study, states[0] ? old.facts.parent : row.facts.parent)
+        let isNew = draft.before(study).version == 0 && !draft[study].facts.parent.isEmpty
+        return isNew ? nil : Subject(study.id)
+      }
       guard let before = old.value(PatientRecord.self), let after = row.value(PatientRecord.self),
         after.mergedInto.isEmpty
       else { return nil }
@@ -73,7 +77,9 @@ struct FilingRule: CommitRule {
     let studies = Set(objects.map(draft.study(holding:)))
     let patients = studies.compactMap { PatientID(draft[.study($0)].facts.parent) }
     let names: [RowName] = studies.map(RowName.doubts) + patients.map(RowName.patient)
-    let missing = names.filter { draft.before($0).version == 0 && !draft.typedNames.contains($0.id) }
+    let missing = names.filter {
+      draft.before($0).version == 0 && !draft.typedNames.contains($0.id)
+    }
     if !missing.isEmpty { try await draft.load([], .samples, typed: missing.map(\.id)) }
   }
 }

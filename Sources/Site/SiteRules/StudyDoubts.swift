@@ -29,6 +29,8 @@ extension StudyDoubts: TypedValue {
   /// Ends an open doubt for good, so that the same evidence does not raise it again.
   package mutating func confirm(_ doubt: StudyDoubt) {
     open.removeAll { $0 == doubt }
-    if !decided.contains(doubt) { decided = (decided + [doubt]).suffix(Self.maximumCount) }
+    // A later import brings other files, whose protections nobody has waived.
+    guard doubt.reason != .unfinishedImport, !decided.contains(doubt) else { return }
+    decided = (decided + [doubt]).suffix(Self.maximumCount)
   }
 }

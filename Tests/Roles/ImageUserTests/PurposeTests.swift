@@ -1,11 +1,13 @@
 import Base
 import Cases
 import Dicom
+import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
 import SiteClient
 import SiteMessages
+import SiteRules
 import TestScheduling
 import Testing
 import UserTestSupport
@@ -64,6 +66,38 @@ import UserTestSupport
       #expect(await opens(face.fileIDs[0], at: stated) == (purpose != .research))
       #expect(await opens(plain.fileIDs[0], at: stated))
     }
+    await fixture.stop()
+  }
+
+  @Test(arguments: [OmissionReason.inDoubt, .otherPerson])
+  func aQuestionedStudyIsOnlyForTheSitesReaders(reason: OmissionReason) async throws {
+    let lineage = plain.lineage
+    if reason == .inDoubt {
+      try await fixture.site.change(StudyDoubts.rowType.name(for: lineage.study.bytes), .identify) {
+        $0.set(StudyDoubts(open: [StudyDoubt(reason: .refiled)]), parent: .study(lineage.study))
+      }
+    } else {
+      let record = PatientRecord(aliases: [PatientAlias(id: "ID-9", name: "Roth^Ben", sex: "M")])
+      let name = PatientRecord.rowType.name(for: lineage.patient.bytes)
+      try await fixture.site.change(name, .identify) {
+        $0.set(record, parent: .patient(lineage.patient))
+      }
+    }
+    let site = try commandLine()
+    let listed = try await site.series(of: [lineage.series.bytes])
+    let json = CaseSummary(try #require(listed.first)).json(.http, isOwn: true)
+    #expect((json["doubts"] != nil) == (reason == .inDoubt))
+    #expect(await opens(plain.fileIDs[0], at: site))
+    #expect(await !opens(plain.fileIDs[0], at: site.with(purpose: .research)))
+    let ids = Export.Selection.ids([lineage.series.bytes])
+    #expect(await refusalOf { _ = try await Media(ids, at: site) }?.code == .invalidArgument)
+    let export = try await Export(ids, pseudonymised: true, at: site)
+    #expect(export.fileCount == 0 && Set(export.notPseudonymised.map(\.reason)) == [reason])
+
+    let researcher = try commandLine(.researcher)
+    #expect(try await researcher.list(ListSeriesRequest()).series.isEmpty)
+    let counted = try await Export(ids, pseudonymised: true, at: researcher)
+    #expect(counted.notPseudonymised.map(\.reason) == [reason])
     await fixture.stop()
   }
 

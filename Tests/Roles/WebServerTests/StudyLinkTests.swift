@@ -89,6 +89,24 @@ import Testing
     await site.stop()
   }
 
+  @Test(arguments: [false, true])
+  func anEarlierLinkOpensNothingOfAQuestionedStudy(isInDoubt: Bool) async throws {
+    let link = try await makeLink()
+    let visit = await visit(link)
+    site.daemons.state.withLock {
+      if isInDoubt {
+        $0.entries[0].doubts = [StudyDoubt(reason: .refiled)]
+      } else {
+        $0.entries[0].misnaming = .name
+      }
+    }
+    #expect(await site.ask("GET \(link.path)", visit).status == 404)
+    #expect(await site.ask("GET \(link.path)/download", visit).status == 404)
+    #expect(try await picture(0, link, visit) == 404)
+    #expect(try await ask(by: site.logIn(by: site.link())).status == 400)
+    await site.stop()
+  }
+
   @Test func aLinkOpensItsStudyAfterItsCodeAndNothingElse() async throws {
     let link = try await makeLink()
     let other = try await makeLink()
@@ -258,26 +276,10 @@ import Testing
     await site.stop()
   }
 
-  @Test(arguments: [("Berg^Lena", true), ("Conrad^Mia", false)])
-  func filesThatNameATwinAreNotHandedOver(name: String, isRefused: Bool) async throws {
-    try await allowLinks()
-    let session = try await site.logIn(by: site.link())
-    site.daemons.state.withLock {
-      $0.entries[0].metadata?.dicom?.patientID = "ID-2"
-      $0.entries[0].metadata?.dicom?.patientName = "Berg^Mia"
-      $0.entries[0].patient = PatientRecord(aliases: [PatientAlias(id: "ID-2", name: name)])
-    }
-    let detail = await ask(by: session).json.string("detail") ?? ""
-    #expect(detail.contains("another patient") == isRefused)
-    await site.stop()
-  }
-
   @Test func filesThatNameAStrangerAreNotHandedOver() async throws {
     try await allowLinks()
     let session = try await site.logIn(by: site.link())
-    site.daemons.state.withLock {
-      $0.entries[0].patient = PatientRecord(aliases: [PatientAlias(id: "ID-2", name: "Berg^Berta")])
-    }
+    site.daemons.state.withLock { $0.entries[0].misnaming = .values }
     #expect(await ask(by: session).json.string("detail")?.contains("another patient") == true)
     for (cases, cause) in [([0], "another patient"), ([1, 2], "several people")] {
       let ids = JSONValue(cases.map { files[$0].studyID.hex }).text

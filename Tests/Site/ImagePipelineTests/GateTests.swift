@@ -14,6 +14,34 @@ import Testing
     }
   }
 
+  @Test func aStudyInDoubtNeitherLeavesNorTeaches() {
+    var files = Gate.Case(FileMetadata(isSynthetic: true), isWithheld: false)
+    files.doubts = [StudyDoubt(reason: .takenBack)]
+    #expect(refusals(files) == [nil, nil, nil, .inDoubt(.takenBack)])
+    for learner in [Gate.Learner.site, .campaign] {
+      #expect((try? Gate.decide(files, for: learner).get()) == nil)
+    }
+  }
+
+  @Test func filesNameAStrangerUnlessATypingErrorExplainsThem() {
+    func misnaming(_ id: String, _ name: String, _ sex: String = "F", hasRival: Bool = false)
+      -> Misnaming
+    {
+      var record = PatientRecord(aliases: [PatientAlias(id: "2", name: "Berg^Mia", sex: "F")])
+      record.strangers = hasRival ? [[1]] : []
+      var dicom = DicomAttributes(patientID: id, patientName: name)
+      dicom.sex = sex
+      return record.misnaming(of: FileMetadata(dicom: dicom))
+    }
+    #expect(misnaming("2", "BERG^MIA", hasRival: true) == .unspecified)
+    #expect(misnaming("2", "Conrad^Mia") == .unspecified)
+    #expect(misnaming("2", "Berg^Mia", "M") == .unspecified)
+    #expect(misnaming("TRAUMA", "Unknown^Male", "M") == .unspecified)
+    #expect(misnaming("2", "Berg^Lena") == .name)
+    #expect(misnaming("2", "Berg^Mia", "M", hasRival: true) == .values)
+    #expect(misnaming("1", "Albers^Anna") == .values)
+  }
+
   @Test func eachPurposeAdmitsNoMoreThanTheOneBefore() {
     let head = FileMetadata(burntInText: true, mayShowFace: true, isSynthetic: true)
     #expect(refusals(.init(head, isWithheld: true)) == [nil, .withheld, .withheld, .withheld])

@@ -193,6 +193,12 @@ import Testing
     #expect(found == PriorChoice(obstacle: .firstStudy, hasOpenDoubt: true))
   }
 
+  @Test func aStudyInDoubtNeitherHasNorIsAPrior() async {
+    let doubted = series(2, study: 2) { $0.doubts = [StudyDoubt(reason: .refiled)] }
+    #expect(await chosen(series(3, study: 3), series(1, study: 1), doubted) == [1])
+    #expect(await choice(doubted, [series(1, study: 1)]).obstacle == .undecided)
+  }
+
   @Test func aStudyThatIsProposedForASplitNeitherHasNorIsAPrior() async {
     let split = PatientDoubt(reason: .mixed, studyIDs: [id(0xD0, 2)])
     let all = [1, 2, 3].map { series($0, study: $0) { $0.patient?.doubts = [split] } }

@@ -260,7 +260,7 @@ export function patients({ signal }) {
       "The archive keeps these records as they are until you decide. No original changes, and " +
       "you can undo each decision. J and K move through the list.";
     const empty =
-      "Patients appear here if their files disagree about who they are, and studies in doubt too. " +
+      "Patients and studies appear here if their files disagree about who they are. " +
       "To correct a single study, open it and choose “Move to another patient”.";
     const hidden =
       `Not shown: ${counted(withheld, "doubt")} about withheld patients. ` +
