@@ -209,9 +209,12 @@ extension Site {
   }
 
   /// Returns all files of the site with their stored labels and whole reports, for an export.
-  package func allFiles() async throws -> [FileEntry] {
+  ///
+  /// - Parameter removed: whether to list the removed and replaced files instead.
+  package func allFiles(removed: Bool = false) async throws -> [FileEntry] {
     var files: [FileEntry] = []
-    try await listFiles(ListEntriesRequest(withStoredLabels: true)) { files += $0 }
+    let request = ListEntriesRequest(removed: removed, withStoredLabels: true)
+    try await listFiles(request) { files += $0 }
     try await files.completeReports {
       try await call(ImageOwnerMethods.readReport, $0).text
     }

@@ -134,8 +134,8 @@ def test_a_hold_refuses_each_door_with_its_reason(lab):
     sites.cluster.command("rm", free_file)
     sites.cluster.command("rm", "--undo", file)
     assert sites.get(file) == encoded(one)
-    [stays] = sites.lines("not_exported", "export", lab.folder() / "all", "--all")
-    assert stays["held_files"] == 1
+    [summary] = sites.lines("summary", "export", lab.folder() / "all", "--all")
+    assert summary["removed_files"] == 1
     assert "legal hold" in refusal(sites, "rm", "--erase", "--unknown-shadows")
 
     uploader = sites.cluster.admit("tom", "uploader")

@@ -6,11 +6,10 @@ import Terminal
 /// Tells the tables that an export has written from a person's files of the same names.
 package enum ExportTables {
   /// The names of the tables that only the export of a whole site has.
-  package static let ofSite = [
-    SiteTables.labelFile, SiteTables.objectionFile, SiteTables.listFile, PatientTable.fileName,
-    KeptOutTable.fileName, FindingTable.fileName, RetentionTables.holdFile,
-    RetentionTables.ruleFile,
-  ]
+  package static let ofSite: [String] =
+    Set(StudyAttachment.allCases.compactMap(\.exportTable)).sorted() + [
+      PatientTable.fileName, KeptOutTable.fileName, FindingTable.fileName, RetentionTables.ruleFile,
+    ]
 
   private static let columns = [
     ExportManifest.fileName: ExportManifest.columns, OmissionTable.fileName: OmissionTable.columns,
@@ -20,6 +19,7 @@ package enum ExportTables {
     KeptOutTable.fileName: KeptOutTable.columns, FindingTable.fileName: FindingTable.columns,
     RetentionTables.holdFile: RetentionTables.holdColumns,
     RetentionTables.ruleFile: RetentionTables.ruleColumns,
+    AttachmentTable.fileName: AttachmentTable.columns,
   ]
 
   /// Whether the folder has a table of this name that an export has written.

@@ -39,8 +39,9 @@ package struct RetentionTables {
     if holdsByID.isEmpty { return }
     let sorted = files.compactMap { file in file.metadata.map { (file, $0.fileDigest) } }
       .sorted { $0.1.lexicographicallyPrecedes($1.1) }
+    let visible = sorted.filter { $0.0.removedAtMilliseconds == 0 }
     var seen: Set<[UInt8]> = []
-    for (file, digest) in sorted where seen.insert(file.studyID).inserted {
+    for (file, digest) in visible + sorted where seen.insert(file.studyID).inserted {
       for id in try holdIDs(file.studyID) {
         holdsByID[id]?.studyFiles.append(digest)
         guard holdsByID[id]?.hold?.subject == file.patientID, holdsByID[id]?.patientFiles == []
@@ -138,19 +139,5 @@ package struct RetentionTables {
       rule.years == 0 ? .max : max(rule.years, rule.untilAge)
     }
     return rules.sorted { years($0) > years($1) }.map { ("the rule '\($0.name)'", .importRule($0)) }
-  }
-}
-
-extension RetentionTables {
-  /// Asks the owner for the holds and rules.
-  ///
-  /// - Parameter files: all files of the site.
-  package init(at site: Site, of files: [FileEntry]) async throws {
-    self.init(
-      holds: try await site.retention(.exportHolds(HoldExport())).holds,
-      rules: try await site.retention(.listRules).rules)
-    if holdsByID.isEmpty { return }
-    let covered = try await site.holdIDs(over: files.map(\.studyID))
-    add(files) { covered[$0] ?? [] }
   }
 }

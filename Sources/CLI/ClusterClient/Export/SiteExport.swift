@@ -34,6 +34,14 @@ package struct SiteExport {
   /// The erasures and tombstones of the exporting site.
   package private(set) var keptOut: [KeptOut] = []
   package private(set) var retention = RetentionTables()
+  /// The rows of attachments.csv. Their subjects are the SHA-256 digests of files.
+  package internal(set) var attachments: [Carried] = []
+  package internal(set) var removed: [RemovedFile] = []
+  /// The labels that can be set only while one of `removed` is visible.
+  package internal(set) var labelsOfRemovedFiles: [LabelAssignment] = []
+  /// For the SHA-256 of each file: a text that all files of its study have. Studies without a UID
+  /// may share one. It is empty if the export has no protection that names a file.
+  package internal(set) var studyKeys: [[UInt8]: String] = [:]
   /// What the person must know about this export before relying on the import.
   package internal(set) var remarks: [String] = []
   let folder: String
@@ -75,9 +83,33 @@ package struct SiteExport {
         try $0.retention.addRule($1)
       }
     }
+    try readAttachments()
+    try read(SiteTables.objectionFile, SiteTables.objectionColumns) { export, row in
+      if !row["patient"].isEmpty { export.withheldPatients.append(row["patient"]) }
+      if !row["sha256"].isEmpty { export.withheldDigests.append(try row.hex("sha256", bytes: 32)) }
+    }
     try read(ExportManifest.fileName, ExportManifest.columns, or: ExportManifest.layouts) {
       try $0.addFile($1)
     }
+    placeFilesOfFormerPatients()
+    let path = "\(folder)/\(SiteTables.labelFile)"
+    labels = try LabelFile(bytes(of: SiteTables.labelFile), path: path).rows
+    guard labels.allSatisfy(\.isVerbatim) else {
+      throw Self.failure(
+        path, "its columns must be \(LabelTable.exactColumns.joined(separator: ","))")
+    }
+    planProtections()
+    try read(SiteTables.listFile, SiteTables.listColumns, or: [SiteTables.listColumns.dropLast()]) {
+      try $0.addListEntry($1)
+    }
+    if Runtime.disk.exists("\(self.folder)/\(FindingTable.fileName)") {
+      try read(FindingTable.fileName, FindingTable.columns) {
+        $0.findings.append(FindingTable.finding(in: $1))
+      }
+    }
+  }
+
+  private mutating func placeFilesOfFormerPatients() {
     for (study, files) in filesOfFormerPatients.sorted(by: { $0.key < $1.key }) {
       if placedStudies.contains(study) {
         uncorrected += files
@@ -87,24 +119,6 @@ package struct SiteExport {
             .notFound,
             "the study \(printable(study)) is left out: no file has its corrected patient",
             advice: "export again, or empty its cells 'former_patient' to accept the former one"))
-      }
-    }
-    let path = "\(folder)/\(SiteTables.labelFile)"
-    labels = try LabelFile(bytes(of: SiteTables.labelFile), path: path).rows
-    guard labels.allSatisfy(\.isVerbatim) else {
-      throw Self.failure(
-        path, "its columns must be \(LabelTable.exactColumns.joined(separator: ","))")
-    }
-    try read(SiteTables.objectionFile, SiteTables.objectionColumns) { export, row in
-      if !row["patient"].isEmpty { export.withheldPatients.append(row["patient"]) }
-      if !row["sha256"].isEmpty { export.withheldDigests.append(try row.hex("sha256", bytes: 32)) }
-    }
-    try read(SiteTables.listFile, SiteTables.listColumns, or: [SiteTables.listColumns.dropLast()]) {
-      try $0.addListEntry($1)
-    }
-    if Runtime.disk.exists("\(self.folder)/\(FindingTable.fileName)") {
-      try read(FindingTable.fileName, FindingTable.columns) {
-        $0.findings.append(FindingTable.finding(in: $1))
       }
     }
   }
@@ -125,6 +139,7 @@ package struct SiteExport {
 
   private mutating func addFile(_ row: Row) throws {
     let path = row["path"]
+    noteStudy(of: row)
     guard !path.isEmpty else {
       return missing.append(
         CommandFailure(
@@ -173,12 +188,16 @@ package struct SiteExport {
     guard let stored = ExportManifest.storedLabels(in: row[ExportManifest.labelColumn]) else {
       throw failure(row.origin, "\(ExportManifest.labelColumn) is no list of labels")
     }
+    let all = row["study_uid"].isEmpty ? JSONObject(parsing: Array(row["labels"].utf8)) : nil
+    return placingLabels(among: stored, patient: all?.string(Label.patient))
+  }
+
+  /// - Parameter patient: for a file without a study's UID, the label `patient` that applies.
+  static func placingLabels(among stored: [Label], patient: String?) -> [Label] {
     var labels = stored.filter {
       [Label.patient, Label.study].contains($0.key) && $0.level == .series
     }
-    if stored[Label.patient] == nil, row["study_uid"].isEmpty,
-      let patient = JSONObject(parsing: Array(row["labels"].utf8))?.string(Label.patient)
-    {
+    if stored[Label.patient] == nil, let patient {
       labels.append(Label(key: Label.patient, value: patient))
     }
     return labels.map { $0.at(.unspecified) }

@@ -22,6 +22,9 @@ package struct SiteTables {
   /// The site's findings, of which the table has the saved ones; nil if they are not known.
   package var findings: [FindingDefinition]?
   package var retention = RetentionTables()
+  package var attachments = AttachmentTable()
+  /// The removed and replaced files that a hold or a data set keeps.
+  package let removed: [FileEntry]
   /// The exported files, sorted by their digests.
   private let files: [(entry: FileEntry, metadata: FileMetadata)]
   private let digests: [[UInt8]: String]
@@ -33,16 +36,25 @@ package struct SiteTables {
   ///
   /// - Parameters:
   ///   - entries: all files of the site, with their stored labels.
+  ///   - removed: the removed files that are exported too.
   ///   - objections: the Patient IDs of the patients whose files must not be given to other sites
   ///     or used for training.
   ///   - lists: the site's lists of cases.
-  package init(_ entries: [FileEntry], objections: [String], lists: [CaseList]) {
-    files = entries.compactMap { entry in entry.metadata.map { (entry, $0) } }
-      .sorted { $0.1.fileDigest.lexicographicallyPrecedes($1.1.fileDigest) }
+  package init(
+    _ entries: [FileEntry], removed: [FileEntry] = [], objections: [String], lists: [CaseList]
+  ) {
+    self.removed = removed
+    files = Self.sorted(entries)
     digests = Dictionary(files.map { ($0.entry.fileID, $0.metadata.fileDigest.hex) }) { $1 }
     patients = PatientTable(entries)
     self.objections = Set(objections)
     self.lists = lists.sorted { $0.listID.lexicographicallyPrecedes($1.listID) }
+  }
+
+  private static func sorted(_ entries: [FileEntry]) -> [(entry: FileEntry, metadata: FileMetadata)]
+  {
+    entries.compactMap { entry in entry.metadata.map { (entry, $0) } }
+      .sorted { $0.1.fileDigest.lexicographicallyPrecedes($1.1.fileDigest) }
   }
 
   /// The number of entries in the site's lists of cases whose files are not in the export, such as
@@ -86,6 +98,7 @@ package struct SiteTables {
     try KeptOutTable.write(keptOut, to: folder)
     if let findings { try FindingTable.write(findings, to: folder) }
     try retention.write(to: folder)
+    try attachments.write(to: folder)
   }
 
   /// Writes a table that is absent if it has no row.
@@ -103,13 +116,14 @@ package struct SiteTables {
   /// The SHA-256 identifies what is labelled: it is the lowest among the files of that patient,
   /// study or series. For a patient, files whose study was moved there from another patient and
   /// still names only the former one are not used, because an import could
-  /// then label the wrong person.
+  /// then label the wrong person. A removed file stands only for what has no other file.
   package var labelRows: [[String]] {
     var written: Set<[UInt8]> = []
     var rows: [[String]] = []
     let uncorrected = movedStudies
-    for (entry, metadata) in files where entry.problem.isEmpty {
+    for (entry, metadata) in files + Self.sorted(removed) where entry.problem.isEmpty {
       for (level, id) in zip(SubjectLevel.all, entry.subjectIDs) {
+        if level == .patient, entry.removedAtMilliseconds > 0, entry.namesFormerPatient { continue }
         if level == .patient, let study = StudyID(entry.studyID), uncorrected.contains(study) {
           continue
         }
@@ -125,7 +139,9 @@ package struct SiteTables {
   /// other sites and from training. Other rows of that table list objecting patients by Patient ID;
   /// a withheld file gets its own row only if its Patient ID is not among those.
   package var withheldFileRows: [[String]] {
-    let unnamed = files.filter {
+    let studies = Set(files.map(\.entry.studyID))
+    let others = Self.sorted(removed.filter { !studies.contains($0.studyID) })
+    let unnamed = (files + others).filter {
       $0.entry.withheld && objections.isDisjoint(with: $0.metadata.patientIDs.prefix(1))
     }
     return unnamed.map { ["", $0.metadata.fileDigest.hex] }

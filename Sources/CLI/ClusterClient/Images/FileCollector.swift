@@ -18,6 +18,8 @@ package struct UploadItem: Sendable, Equatable {
   package var labels: [Label] = []
   /// Whether an export states that the file's study was moved to another patient.
   var namesFormerPatient = false
+  /// Whether the file's study must stay in doubt until an import has brought its protections.
+  package internal(set) var awaitsProtections = false
   /// The SHA-256 that the file must have according to an export's manifest, or nil outside an
   /// import.
   package internal(set) var expectedDigest: [UInt8]?

@@ -65,7 +65,8 @@ package struct ImageOwnerTarget: UploadTarget {
     let header = StoreHeader(
       fileName: item.name, fileBytes: item.sizeBytes, labels: item.labels, collection: collection,
       command: owner.command.bytes, namesFormerPatient: item.namesFormerPatient,
-      bringsBack: bringsBack, beganAtMilliseconds: began.withLock { $0?.milliseconds ?? 0 })
+      bringsBack: bringsBack, beganAtMilliseconds: began.withLock { $0?.milliseconds ?? 0 },
+      awaitsProtections: item.awaitsProtections)
     var remaining = item.sizeBytes
     try await client.send(index, header) { limit in
       try Task.checkCancellation()

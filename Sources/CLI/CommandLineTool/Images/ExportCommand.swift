@@ -30,8 +30,9 @@ struct ExportCommand: ClusterCommand {
 
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
       withheld patients, and the tables of labels, patients, objections, lists, saved findings, \
-      erasures, legal holds and rules of retention. 'sfmedir import' reads such a folder. It \
-      requires the roles uploader, reader and admin.
+      erasures, legal holds, rules of retention, the review's decisions, doubts, data sets and \
+      waiting results, with the removed files that holds and sets keep. 'sfmedir import' reads \
+      such a folder. It requires the roles uploader, reader and admin.
 
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule --pseudonymised
@@ -48,14 +49,15 @@ struct ExportCommand: ClusterCommand {
       reason and cause for each file that --pseudonymised leaves out; then one {"type":"summary"} \
       with exported, series, studies, patients, failed, painted, withheld and not_pseudonymised \
       (files left out), with words apart (the series left out as suspected and unknown; without a \
-      match it is in a line {"type":"left_out"}), and with --all omitted_list_entries. With --all, \
-      a line {"type":"not_exported"} with held_files counts the removed files that a legal hold \
-      keeps here. With --media or --pages there are no lines for files, and the summary has path, \
+      match it is in a line {"type":"left_out"}), and with --all omitted_list_entries and \
+      removed_files. With --all, a line {"type":"not_exported"} with error, advice, code names \
+      each further thing that is missing; held_files is 1 if that is a removed file. \
+      With --media or --pages there are no lines for files, and the summary has path, \
       exported, series, studies, patients, pictures, undrawn, damaged, withheld and \
       not_pseudonymised; with --pages also left_out_cases and left_out_notes.
 
-      Exit codes: 0; 1 some files, labels or corrections are missing, or pixels still wait for \
-      their check; 65 a Patient ID may mean several people; 66 nothing matches; 74 the folder \
+      Exit codes: 0; 1 some files, attachments or corrections are missing, or pixels still wait \
+      for their check; 65 a Patient ID may mean several people; 66 nothing matches; 74 the folder \
       has another export, or the ZIP file exists.
       """)
 
@@ -100,15 +102,7 @@ struct ExportCommand: ClusterCommand {
     if all {
       for role in [Role.uploader, .reader, .admin] { try cluster.require(role) }
       let files = try await site.allFiles()
-      tables = try await SiteTables(files, objections: site.objections(), lists: site.allLists())
-      let keptOut = try await site.keptOut()
-      tables?.keptOut = keptOut
-      let findings = try await site.findings(after: nil).definitions
-      tables?.findings = findings
-      let retention = try await RetentionTables(at: site, of: files)
-      tables?.retention = retention
-      if !retention.holds.isEmpty { try await warnOfHeldCopies(at: site, output) }
-      try await warnOfDatasets(at: site, output)
+      tables = try await SiteTables(at: site, of: files)
       export = Export(ofSite: files)
     } else {
       apart = try await filters.remarkOnApart(at: site, output)
@@ -116,7 +110,10 @@ struct ExportCommand: ClusterCommand {
       if export.fileCount == 0, let apart { output.emit(["type": "left_out", "apart": apart]) }
       try check(export, output)
     }
-    try await prepareFolder(for: export, at: site, output)
+    let removed = tables?.removedPaths ?? []
+    try await prepareFolder(for: export, and: removed, at: site, output)
+    var lacking: [CommandFailure] = []
+    if let tables { lacking = try await complete(tables, at: site, output) }
     var sink = FolderSink(folder, files: export.fileCount, tables: tables, output)
     let gone = try await export.write(to: &sink, from: site)
     var failures = sink.failures + gone.map(Self.failure(ofGone:))
@@ -132,31 +129,32 @@ struct ExportCommand: ClusterCommand {
           .someFailed, "no file of the study \(study.shortID) has its corrected patient",
           advice: "upload or restore a corrected file of it, then export again"))
     }
-    failures += reportLeftovers(besides: sink.paths, output)
+    failures += lacking + reportLeftovers(besides: sink.paths.union(removed), output)
     output.fail(items: failures)
     let status = ListCommand.reportProblems(of: sink.flawed, output)
     report(export, sink, failed: failed, apart: apart, output)
     return failures.isEmpty ? status : .someFailed
   }
 
-  /// Says if holds keep removed or replaced files here, because no export has such files.
-  private func warnOfHeldCopies(at site: Site, _ output: Output) async throws {
-    var studies: [[UInt8]] = []
-    try await site.listFiles(ListEntriesRequest(removed: true)) { studies += $0.map(\.studyID) }
-    let covered = try await site.holdIDs(over: studies)
-    guard case let count = studies.count(where: { covered[$0] != nil }), count > 0 else { return }
-    output.emit(["type": "not_exported", "held_files": JSONValue(count)])
-    output.remark(
-      "a legal hold keeps \(Units.count(count, "removed or replaced file")) here, which the export"
-        + " lacks; 'sfmedir ls --removed' lists such files")
-  }
-
-  /// Says if the site has data sets, because their ids mean nothing in another cluster.
-  private func warnOfDatasets(at site: Site, _ output: Output) async throws {
-    let count = try await site.datasets().sets.count { $0.deletedAtMilliseconds == 0 }
-    guard count > 0 else { return }
-    output.remark(
-      "the export lacks \(Units.count(count, "data set")); save each with 'sfmedir dataset get'")
+  /// Writes the removed files of a site, and names all that its export lacks.
+  private func complete(_ tables: SiteTables, at site: Site, _ output: Output) async throws
+    -> [CommandFailure]
+  {
+    let lost = try await tables.writeRemovedFiles(to: folder, from: site)
+    var others = tables.attachments.omissions.map { CommandFailure(.someFailed, printable($0)) }
+    if case let count = tables.foreignEntries, count > 0 {
+      others.append(
+        CommandFailure(
+          .someFailed, "lists.csv omits \(Units.count(count, "case")) of other sites",
+          advice: "'sfmedir export --list' writes shared cases with their notes"))
+    }
+    for (index, failure) in (lost + others).enumerated() {
+      var line: JSONObject = ["type": "not_exported"]
+      line["held_files"] = JSONValue(index < lost.count ? 1 : 0)
+      failure.add(to: &line)
+      output.emit(line)
+    }
+    return lost + others
   }
 
   private static func failure(ofGone id: [UInt8]) -> CommandFailure {
@@ -253,11 +251,16 @@ struct ExportCommand: ClusterCommand {
   }
 
   /// Creates the folder. Throws if it has something that the new tables would not describe.
-  private func prepareFolder(for export: Export, at site: Site, _ output: Output) async throws {
+  ///
+  /// - Parameter removed: the relative paths of the export's removed files.
+  private func prepareFolder(
+    for export: Export, and removed: Set<String>, at site: Site, _ output: Output
+  ) async throws {
     try ExportTables.requireRoom(in: folder, forSite: all)
     let present = ExportFolder(path: folder)
     func leftovers(besides planned: Set<String>) -> [String] {
-      present.leftovers(besides: planned, isOfSite: all, isPseudonymised: export.isPseudonymised)
+      present.leftovers(
+        besides: planned.union(removed), isOfSite: all, isPseudonymised: export.isPseudonymised)
     }
     // The paths cost another listing, which a new folder does not need.
     let found =
@@ -295,17 +298,18 @@ struct ExportCommand: ClusterCommand {
     ]
     counts.add(to: &summary)
     summary["apart"] = apart
-    if let omitted = sink.tables?.foreignEntries {
-      summary["omitted_list_entries"] = JSONValue(omitted)
-      if omitted > 0 {
-        output.remark(
-          "lists.csv omits \(Units.count(omitted, "case")) of other sites or of removed files; "
-            + "'sfmedir export --list' writes shared cases with their notes")
-      }
+    if let tables = sink.tables {
+      summary["omitted_list_entries"] = JSONValue(tables.foreignEntries)
+      summary["removed_files"] = JSONValue(tables.removed.count)
     }
     output.emit(summary)
     let tables = all ? "tables of files, labels, objections and lists" : ExportManifest.fileName
     output.print("\(printable(folder)): \(counts.text); \(tables)")
+    if let count = sink.tables?.removed.count, count > 0 {
+      output.remark(
+        "\(AttachmentTable.removedFolder)/ has \(Units.count(count, "removed or replaced file"))"
+          + " for legal holds and data sets")
+    }
     if sink.paintedFiles > 0 {
       output.remark(
         "text is painted out in \(Units.count(sink.paintedFiles, "file")); see "

@@ -15,8 +15,13 @@ struct ExportFolder {
       .filter { $0.suffix(12).allSatisfy(\.isHexDigit) && Runtime.disk.isDirectory(full($0)) }
   }
 
-  /// The files in the folders of series, relative to this folder.
-  var exportedFiles: [String] { seriesFolders.flatMap(children) }
+  /// The files in the folders of series and the removed files, relative to this folder.
+  var exportedFiles: [String] {
+    let removed = children(of: AttachmentTable.removedFolder).filter {
+      $0.lastPathPart.prefix { $0 != "." }.count(where: \.isHexDigit) == 64
+    }
+    return seriesFolders.flatMap(children) + removed
+  }
 
   /// Returns what must not stay beside an export with these files.
   ///
@@ -38,7 +43,8 @@ struct ExportFolder {
 
   /// Removes the parts of files that an interrupted export has left.
   func removeTemporaryFiles() throws {
-    for series in seriesFolders { try AtomicFile.removeTemporaryFiles(in: full(series)) }
+    let removed = [AttachmentTable.removedFolder].filter { Runtime.disk.isDirectory(full($0)) }
+    for folder in seriesFolders + removed { try AtomicFile.removeTemporaryFiles(in: full(folder)) }
   }
 
   private func full(_ relative: String) -> String { "\(path)/\(relative)" }

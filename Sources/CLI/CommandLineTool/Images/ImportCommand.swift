@@ -15,12 +15,13 @@ struct ImportCommand: ClusterCommand {
     abstract: "Take in a folder that 'export --all' has written.",
     discussion: """
       Records the objections, then stores the files under their original names, with their \
-      patients, labels, lists, saved findings, legal holds and rules of retention. What the other \
-      cluster has erased, replaced or removed stays out here too. Each file must have the SHA-256 \
-      that the manifest states. \
+      patients, labels, lists, saved findings, legal holds, rules of retention, decisions of the \
+      review, doubts, data sets and waiting results. A protected study is in doubt until its \
+      protections are in force. What the other cluster has erased, replaced or removed stays out \
+      here too. Each file must have the SHA-256 that the manifest states. \
       Nothing is shared: new series go to the collection 'default'. After an interruption, run it \
-      again. It requires the role uploader, and for lists, erasures, holds and rules also admin. \
-      Findings need reader and admin.
+      again. It requires the role uploader, and for lists, erasures, holds, rules and \
+      attachments.csv also admin. Findings need reader and admin.
 
       It also takes an export of archive format 0: see docs/operate/upgrade-from-format-0.md.
 
@@ -29,7 +30,7 @@ struct ImportCommand: ClusterCommand {
 
       JSON: the lines of 'sfmedir upload'; a line {"type":"problem"} with error, advice, code, \
       reason for each missing file and each row that has failed; then one {"type":"import"} with \
-      labels, objections, lists, findings, holds, rules, problems, command_id.
+      labels, objections, lists, findings, holds, rules, attachments, problems, command_id.
 
       Exit codes: 0; 1 some files or rows failed; 65 a table is invalid, and nothing was imported.
       """)
@@ -42,17 +43,40 @@ struct ImportCommand: ClusterCommand {
     let export = try SiteExport(folder: folder, site: cluster.person.site)
     for remark in export.remarks { output.remark(remark) }
     try cluster.require(.uploader)
-    if !export.lists.isEmpty || !export.keptOut.isEmpty || !export.retention.isEmpty {
+    if !export.lists.isEmpty || !export.keptOut.isEmpty || !export.retention.isEmpty
+      || !export.attachments.isEmpty
+    {
       try cluster.require(.admin)
     }
     for role in export.findings.isEmpty ? [] : [Role.reader, .admin] { try cluster.require(role) }
     let owner = try cluster.site(.imageOwner)
+    var attachments = AttachmentImport(export, at: owner)
+    let files = try await store(export, &attachments, at: owner, output)
+    let outcomes = files.outcomes
+    let report = files.report
+    report.print(as: cluster.command, to: output)
+    var problems = files.problems
+    problems += try await attach(export, &attachments, to: outcomes, at: owner)
+    guard report.notTried == 0 else { return .someFailed }
+    let isWhole = problems.isEmpty && report.allStored
+    problems += try await setRules(of: export.retention, isWhole: isWhole, at: owner)
+    problems += try await add(export.lists, of: outcomes, to: cluster)
+    problems += try await save(export.findings, at: cluster)
+    self.report(export, problems, as: cluster.command, output)
+    if report.stored > 0 { output.printUndo(of: cluster.command) }
+    return report.allStored && report.dropped == 0 && problems.isEmpty ? .success : .someFailed
+  }
+
+  /// Stores the files, after the protections that need none.
+  func store(
+    _ export: SiteExport, _ attachments: inout AttachmentImport, at owner: Site, _ output: Output
+  ) async throws -> (outcomes: [UploadOutcome], report: UploadReport, problems: [CommandFailure]) {
     // No file of a patient who has objected may be stored without the objection.
-    if let failure = try await withhold(export.withheldPatients.map { .patient($0) }, at: owner)
-      .first
-    {
-      throw failure
+    let objectors = export.withheldPatients.map { SubjectTarget(name: .patient($0)) }
+    if let failure = try await owner.withhold(objectors).compactMap(\.failure).first {
+      throw CommandFailure(failure.error, during: "recording an objection")
     }
+    try await attachments.prepare()
     let progress = ProgressReporter(output: output)
     progress.start()
     let uploader = Uploader(
@@ -62,18 +86,23 @@ struct ImportCommand: ClusterCommand {
     var outcomes = await uploader.run(export.items) { output.emit(UploadReport.line(of: $0)) }
     await progress.finish()
     var problems = export.missing
-    let later = [
-      ("that name a former patient", export.uncorrected), ("of the modality KO", export.notes),
-    ]
-    for (kind, items) in later where !items.isEmpty {
-      // Stored too early, these files could make a repeated import refuse a file that has failed.
-      let failures = UploadReport(outcomes: outcomes, unreadable: [], seconds: 0).failures
-      if failures.isEmpty {
-        outcomes += await uploader.run(items) { output.emit(UploadReport.line(of: $0)) }
-      } else {
+    // Stored too early, the further files could make a repeated import refuse one that has failed.
+    func mayStore(_ count: Int, _ kind: String) -> Bool {
+      let isReady = UploadReport(outcomes: outcomes, unreadable: [], seconds: 0).failures.isEmpty
+      if count > 0, !isReady {
         problems.append(
           CommandFailure(.someFailed, "files \(kind) wait until all others are stored"))
       }
+      return count > 0 && isReady
+    }
+    if mayStore(export.uncorrected.count, "that name a former patient") {
+      outcomes += await uploader.run(export.uncorrected) { output.emit(UploadReport.line(of: $0)) }
+    }
+    if mayStore(export.removed.count, "that are removed") {
+      try await attachments.storeRemovedFiles()
+    }
+    if mayStore(export.notes.count, "of the modality KO") {
+      outcomes += await uploader.run(export.notes) { output.emit(UploadReport.line(of: $0)) }
     }
     // After the files, because a stranger's study can resemble those of an erased patient.
     do { try await owner.keepOut(export.keptOut) } catch {
@@ -82,25 +111,24 @@ struct ImportCommand: ClusterCommand {
     problems += try await restoreRejected(among: outcomes.compactMap(\.stored), at: owner)
     let report = UploadReport(
       outcomes: outcomes, unreadable: [], seconds: progress.current.elapsedSeconds)
-    report.print(as: cluster.command, to: output)
+    return (outcomes, report, problems)
+  }
+
+  /// Gives the stored files their patients, protections, labels and further attachments.
+  func attach(
+    _ export: SiteExport, _ attachments: inout AttachmentImport, to outcomes: [UploadOutcome],
+    at owner: Site
+  ) async throws -> [CommandFailure] {
     // An objection by a file is for its patient, so the studies must have theirs first.
-    problems += try await place(export.patients, of: outcomes, at: owner)
+    var problems = try await place(export.patients, of: outcomes, at: owner)
     for hold in export.retention.holdImports { problems += try await send(hold, to: owner) }
-    problems += try await withhold(export.withheldDigests.map { .fileDigest($0) }, at: owner)
-    guard report.notTried == 0 else { return .someFailed }
-    // A study must have joined its patient before that patient gets labels.
-    for namesPatient in [true, false] {
-      let rows = export.labels.filter { ($0.labels[Label.patient] != nil) == namesPatient }
-      let results = try await Labeller(owner).apply(rows)
-      problems += zip(rows, results).compactMap { $1.failure(of: $0) }
+    try await attachments.withhold()
+    if UploadReport(outcomes: outcomes, unreadable: [], seconds: 0).notTried == 0 {
+      problems += try await Labeller(owner).applyExported(export.labels)
+      try await attachments.protect(outcomes)
+      try await attachments.finish()
     }
-    let isWhole = problems.isEmpty && report.allStored
-    problems += try await setRules(of: export.retention, isWhole: isWhole, at: owner)
-    problems += try await add(export.lists, of: outcomes, to: cluster)
-    problems += try await save(export.findings, at: cluster)
-    self.report(export, problems, as: cluster.command, output)
-    if report.stored > 0 { output.printUndo(of: cluster.command) }
-    return report.allStored && report.dropped == 0 && problems.isEmpty ? .success : .someFailed
+    return problems + attachments.failures
   }
 
   /// Restores the imported files that a rejection note has just removed. They were visible at the
@@ -166,14 +194,6 @@ struct ImportCommand: ClusterCommand {
       if failure.isUnanswered { throw failure }
       return [failure]
     }
-  }
-
-  private func withhold(_ names: [SubjectTarget.Name], at owner: Site) async throws
-    -> [CommandFailure]
-  {
-    let failures = try await owner.withhold(names.map { SubjectTarget(name: $0) })
-      .compactMap(\.failure)
-    return failures.map { CommandFailure($0.error, during: "recording an objection") }
   }
 
   private func add(_ lists: [CaseList], of outcomes: [UploadOutcome], to cluster: ClusterConnection)
@@ -260,6 +280,7 @@ struct ImportCommand: ClusterCommand {
       "type": "import", "labels": JSONValue(labels), "objections": JSONValue(objections),
       "lists": JSONValue(export.lists.count), "problems": JSONValue(problems.count),
       "holds": JSONValue(holds), "rules": JSONValue(rules),
+      "attachments": JSONValue(export.attachments.count),
       "findings": JSONValue(export.findings.count), "command_id": .string(command.description),
     ])
     var parts = [
@@ -269,6 +290,9 @@ struct ImportCommand: ClusterCommand {
     if !export.findings.isEmpty { parts.append(Units.count(export.findings.count, "finding")) }
     if holds + rules > 0 {
       parts += [Units.count(holds, "legal hold"), Units.count(rules, "rule")]
+    }
+    if case let count = export.attachments.count, count > 0 {
+      parts.append(Units.count(count, "further attachment"))
     }
     output.print(
       parts.joined(separator: ", ")

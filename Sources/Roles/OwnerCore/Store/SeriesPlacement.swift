@@ -132,7 +132,7 @@ struct SeriesPlacement {
     }
     let sample = draft.found.objects(of: .study(study)).first
     if !patient.id.isEmpty,
-      corrected != nil || row.content.patient.isEmpty || isEmptied(study)
+      corrected != nil || row.content.patient.isEmpty || isEmptied(study) && !namesFormerPatient
     {
       try await person.correct(study, formerly: corrected ?? sample)
     } else if row.facts.parent.isEmpty {
