@@ -19,12 +19,14 @@ final class SheetCells: XMLVisitor {
 
   private(set) var rows: [InputTable.Row] = []
   private(set) var uncalculatedLines: [Int] = []
+  private(set) var hiddenLines: Set<Int> = []
   private(set) var problem: TableError?
   private(set) var room: Room
   private let texts: [String]
   private let formats: [NumberFormat]
   private let from1904: Bool
   private var line = 0
+  private var isHidden = false
   private var fields: [String] = []
   private var cell = Cell()
   private var runs = TextRuns()
@@ -50,6 +52,8 @@ final class SheetCells: XMLVisitor {
         format: formats.indices.contains(style) ? formats[style] : .plain)
     case "row":
       line = max(line + 1, attributes["r"].flatMap { Int32($0) }.map(Int.init) ?? 0)
+      isHidden =
+        ["1", "true"].contains(attributes["hidden"] ?? "") || Double(attributes["ht"] ?? "") == 0
       cell = Cell()
     case "mergeCell": spread(attributes["ref"] ?? "")
     default: runs.begin(name)
@@ -68,6 +72,7 @@ final class SheetCells: XMLVisitor {
       put(CSVReader.unguarded(shownText), at: cell.column, in: &fields)
     case "row" where !fields.isEmpty:
       indices[line] = rows.count
+      if isHidden { hiddenLines.insert(line) }
       rows.append(InputTable.Row(line: line, fields: exchange(&fields, with: [])))
     default: runs.end(name, text: text)
     }
@@ -77,12 +82,15 @@ final class SheetCells: XMLVisitor {
     guard let value = cell.value, !value.isEmpty else { return "" }
     switch cell.type {
     case "s":
-      if let index = Int(value), texts.indices.contains(index) { return texts[index] }
+      if let index = Int(value), texts.indices.contains(index) {
+        return cell.format.text(of: texts[index])
+      }
       refuse("the workbook lacks the text of a cell; save it again")
       return ""
     case "b": return value == "0" ? "FALSE" : "TRUE"
     case "n": return Double(value).map { cell.format.text(of: $0, from1904: from1904) } ?? value
-    case "str": return TextRuns.unescaped(value)
+    case "str": return cell.format.text(of: TextRuns.unescaped(value))
+    case "inlineStr": return cell.format.text(of: value)
     default: return value
     }
   }

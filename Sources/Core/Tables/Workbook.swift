@@ -12,6 +12,8 @@ struct Workbook {
     let rows: [InputTable.Row]
     /// The rows with a formula whose result the workbook lacks.
     let uncalculatedLines: [Int]
+    /// The rows that a filter or a person has hidden.
+    let hiddenLines: Set<Int>
   }
 
   /// The chosen sheet, or else all visible ones.
@@ -64,12 +66,31 @@ struct Workbook {
       guard let path = index.paths[sheet.id]?.lowercased(), parts[path] != nil,
         read.insert(path).inserted
       else { throw Self.damaged }
+      guard Self.valueCount(in: parts[path] ?? []) <= room.cells else {
+        throw TableError(
+          line: 1, "the workbook has too many cells, more than \(options.maximumCells); split it")
+      }
       let cells = SheetCells(texts: texts, formats: formats, from1904: index.from1904, room: room)
       if let problem = try visit(path, cells, elements: .max).problem { throw problem }
       room = cells.room
       sheets.append(
-        Sheet(name: sheet.name, rows: cells.rows, uncalculatedLines: cells.uncalculatedLines))
+        Sheet(
+          name: sheet.name, rows: cells.rows, uncalculatedLines: cells.uncalculatedLines,
+          hiddenLines: cells.hiddenLines))
     }
+  }
+
+  /// Counts the values in a sheet's XML without parsing it, so that most refusals are cheap.
+  private static func valueCount(in xml: [UInt8]) -> Int {
+    // The last bytes, as they end "1</v>" or "</t></is>".
+    var recent: UInt64 = 0
+    var count = 0
+    for byte in xml {
+      recent = recent << 8 | UInt64(byte)
+      if recent & 0xFFFF_FFFF == 0x3C2F_763E, recent >> 32 & 0xFF != 0x3E { count += 1 }
+      if recent == 0x2F74_3E3C_2F69_733E { count += 1 }
+    }
+    return count
   }
 
   /// Unpacks the XML files by their paths in lower case.

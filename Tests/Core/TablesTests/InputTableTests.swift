@@ -46,12 +46,19 @@ func cells(of file: [UInt8], _ options: InputTable.Options = .init()) throws(Tab
   }
 
   @Test(arguments: [
-    ("id,a,b\n1,x,y\n2,tear, medial,", "has 4 cells"), ("id,a,b\n1,x,y\n2,y", "has 2 cells"),
+    ("id,a,b\n1,x,y\n2,tear, medial,", "has 4 cells"), ("id,a,b\n1,x,y\n2,y", "cut off"),
+    ("id,a,b\n1,x,y\nA12", "cut off"), ("id,a,b\n1,x,y\n2;1,5;y\n", "has 2 cells"),
+    ("id,a,b\n1,x,y\n2,tear\nmedial,y\n", "line break"),
     ("id,a,b\n1,x,y\n2;x;y", "has 1 cell,"), ("id,a\n1,x\n2,\"y", "quotation mark"),
   ])
   func aRowWhoseCellsMayHaveMovedIsRefused(text: String, cause: String) {
     let refusal = #expect(throws: TableError.self) { try cells(of: Array(text.utf8)) }
     #expect(refusal?.line == 3 && refusal?.rule.contains(cause) == true)
+  }
+
+  @Test func aRowMayLackItsEmptyLastCells() throws {
+    let rows = try cells(of: Array("id;a;b\n1;1,5\n2;y\n3\n4;x;y".utf8)).dropFirst()
+    #expect(Array(rows) == [["1", "1,5", ""], ["2", "y", ""], ["3", "", ""], ["4", "x", "y"]])
   }
 
   @Test func randomCellsSurviveWritingAndReading() throws {

@@ -12,9 +12,10 @@ import Testing
   }
 
   /// Returns a workbook with these rows in each sheet. A sheet whose name begins with a dot is
-  /// hidden.
+  /// hidden. The style 6 has `format`, in which "=14" stands for a built-in one.
   private func workbook(
-    _ sheets: KeyValuePairs<String, String>, after: String = "", properties: String = ""
+    _ sheets: KeyValuePairs<String, String>, after: String = "", properties: String = "",
+    format: String = "0"
   ) -> [UInt8] {
     let ids = sheets.indices
     let list = ids.map { index in
@@ -36,10 +37,12 @@ import Testing
       "xl/styles.xml": """
       <styleSheet><numFmts><numFmt numFmtId='164' formatCode='000000'/>
       <numFmt numFmtId='165' formatCode='[$-407]dd\\.mm\\.yy;@'/>
-      <numFmt numFmtId='166' formatCode='0.0 "days"'/></numFmts>
+      <numFmt numFmtId='166' formatCode='0.0 "days"'/>
+      <numFmt numFmtId='167' formatCode='\(format.replacing("<", with: "&lt;"))'/></numFmts>
       <cellStyleXfs><xf numFmtId='14'/></cellStyleXfs><cellXfs><xf numFmtId='0'/>
       <xf numFmtId='14'/><xf numFmtId='164'/><xf numFmtId='165'/><xf numFmtId='166'/>
-      <xf numFmtId='9'/></cellXfs></styleSheet>
+      <xf numFmtId='9'/><xf numFmtId='\(format.hasPrefix("=") ? format.dropFirst() : "167")'/>
+      </cellXfs></styleSheet>
       """,
     ]
     for index in ids {
@@ -91,6 +94,40 @@ import Testing
     let rows =
       "<row>\(Self.text("Knees"))</row><row/>\(Self.titles)<row><c><v>1</v></c>\(cell)</row>"
     #expect(try cells(of: workbook(["a": rows])) == [["id", "value"], ["1", text]])
+  }
+
+  private static let formats: [(String, String, String)] = [
+    ("=46", "1.5", "36:00:00"), ("=79", "1.5", "36:00:00"), ("[mm]:ss", "1.5", "2160:00"),
+    ("[$-409][h]:mm", "0.5", "12:00:00"), ("[ss]", "0.5", "43200"), ("=45", "0.0625", "01:30:00"),
+    ("h:mm AM/PM", "1.5", "36:00:00"), ("mm:ss.0", "0.5", "12:00:00"),
+    ("=81", "46095", "2026-03-14"), ("=71", "46095", "2026-03-14"), ("=68", "0.5", "50%"),
+    ("ว/ด/ปปปป", "46095", "2026-03-14"), ("[$-411]ggge", "46095", "2026-03-14"),
+    ("mmm", "46095", "2026-03-14"), ("t0.00", "4", "4.00"), ("General", "0.5", "0.5"),
+    (#""A"000000"#, "4711", "A004711"), (#"\D\-000000"#, "4711", "D-004711"),
+    ("P00", "4711", "P4711"), (#"000000"-x""#, "4711", "004711-x"), (#"0"B""#, "7", "7B"),
+    ("000-00-0000", "4711", "000-00-4711"), (#"00\.00"/"00"#, "4711", "00.47/11"),
+    (#""C"00.0"#, "71.1", "C71.1"), (#""MR"General"#, "7", "MR7"), (#""A;"@"#, "7", "A;7"),
+    (#"[<100]"A"000;[Red]"B"0000"#, "471", "B0471"), (#""A"000;-0"#, "7", "A007"),
+    (#"0 "mm""#, "12", "12"), ("$0.00", "5", "5.00"), ("#,##0", "4711", "4711"),
+    ("# ##0", "4711", "4711"), ("0.00E+00", "4711", "4711"), ("# ?/?", "0.5", "0.5"),
+  ]
+
+  @Test(arguments: formats)
+  func aNumberFollowsItsFormat(format: String, number: String, text: String) throws {
+    let rows = "\(Self.titles)<row><c s='6'><v>\(number)</v></c></row>"
+    #expect(try cells(of: workbook(["a": rows], format: format))[1][0] == text)
+  }
+
+  @Test(arguments: ["hidden='1'", "hidden='true'", "ht='0'"])
+  func hiddenRowsAreNamedAndRefuseAChange(attribute: String) throws {
+    let shown = "\(Self.titles)<row><c><v>1</v></c></row><row \(attribute)/>"
+    let file = workbook(["a": "\(shown)<row \(attribute)><c><v>2</v></c></row>"])
+    let table = try InputTable(file, wanted: "") { $0.contains("id") }
+    #expect(table.map { $0[0] } == ["1", "2"] && table.remarks[0].contains("hides 1 row"))
+    var changing = InputTable.Options()
+    changing.isForChange = true
+    #expect(refusal(of: file, changing).contains("hides 1 row, by a filter"))
+    #expect(try cells(of: workbook(["a": shown]), changing).count == 2)
   }
 
   @Test func daysCanCountFrom1904() throws {

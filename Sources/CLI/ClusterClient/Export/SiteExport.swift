@@ -241,6 +241,7 @@ package struct SiteExport {
       let table = try InputTable(
         bytes(of: name), wanted: "the columns must be \(present.joined(separator: ","))",
         isHeader: ([present] + earlier).contains)
+      try table.requireWholeRows()
       let columns = table.titles
       for row in table {
         guard row.fields.count == columns.count else {
