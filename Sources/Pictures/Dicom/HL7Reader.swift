@@ -14,7 +14,11 @@ struct HL7Reader {
   /// The parts before the next order that cannot be read.
   private var unread: [(problem: String, line: Int)] = []
   private var results: [HL7Result] = []
+  /// The size of the segments with the present order's text.
+  private var textBytes = 0
   private static let maximumResults = 1 << 20
+  /// No report within its limit needs more, even with escapes and with a segment for each line.
+  private static let maximumTextBytes = 16 * DicomObject.maximumReportBytes
 
   private init(converted: String?) { self.converted = converted }
 
@@ -49,6 +53,7 @@ struct HL7Reader {
     guard isResult, ["PID", "OBR", "OBX", "NTE", "DG1", "ADD", "DSC"].contains(name) else { return }
     if ["PID", "OBR"].contains(name) { try finishOrder() }
     let line = segment.line
+    try count(segment)
     let text =
       converted == nil
       ? Array(try syntax.decode(segment.bytes[...], line: line).utf8) : segment.bytes
@@ -67,6 +72,23 @@ struct HL7Reader {
     case "DG1": try order?.read(diagnosis: fields)
     default: order?.note("the result continues in another message (\(name))", line: line)
     }
+  }
+
+  /// Throws as soon as an order has far too much text, because decoding it would take long.
+  private mutating func count(_ segment: HL7Segment) throws(HL7Error) {
+    let start = HL7Fields(Array(segment.bytes.prefix(1024)), line: segment.line, syntax)
+    let isEncapsulated = segment.name == "OBX" && start.value(2).uppercased() == "ED"
+    // A document such as a PDF is left out, whatever its size is.
+    if isEncapsulated {
+      let kind = start.value(5, component: 1).uppercased()
+      let form = start.value(5, component: 2).uppercased()
+      if !kind.hasPrefix("TEXT") || form == "PDF" { return }
+    }
+    if ["PID", "OBR"].contains(segment.name) { textBytes = 0 }
+    textBytes += segment.bytes.count
+    guard textBytes > Self.maximumTextBytes else { return }
+    throw HL7Error(
+      line: segment.line, rule: "a report may have \(DicomObject.maximumReportBytes) bytes")
   }
 
   private mutating func read(header: HL7Segment) throws(HL7Error) {
@@ -108,10 +130,25 @@ struct HL7Reader {
       patient.issuers.append(
         try syntax.unescaped(authority, line: fields.line).printable(limit: 256))
     }
-    let names = [fields.value(5), fields.value(5, component: 1)].filter { !$0.isEmpty }
-    patient.name = names.joined(separator: "^").printable(limit: 256)
+    patient.name = Self.name(in: fields)
     patient.birthDate = CalendarDay(fields.value(7))?.text ?? ""
     patient.sex = fields.value(8).printable(limit: 16)
+  }
+
+  /// Returns the repetitions of PID-5 as the scripts of a name in DICOM, where letters come first.
+  private static func name(in fields: HL7Fields) -> String {
+    var forms: [String] = []
+    for entry in fields.syntax.parts(of: fields[5].prefix(4096), by: 2).prefix(8) {
+      var words: [String] = []
+      for part in fields.syntax.parts(of: entry, by: 1).prefix(2) {
+        let text = try? fields.syntax.unescaped(part, line: fields.line)
+        words.append((text ?? String(decoding: part, as: UTF8.self)).printable(limit: 128))
+      }
+      let form = words.filter { !$0.isEmpty }.joined(separator: "^")
+      if !form.isEmpty, !forms.contains(form) { forms.append(form) }
+    }
+    let alphabetic = forms.filter { $0.contains(where: \.isCased) }
+    return (alphabetic + forms.filter { !alphabetic.contains($0) }).joined(separator: "=")
   }
 
   private mutating func finishOrder() throws(HL7Error) {

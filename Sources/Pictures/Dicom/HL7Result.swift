@@ -61,7 +61,7 @@ public struct HL7Patient: Sendable, Equatable {
   public var ids: [String] = []
   /// The name of the authority that has assigned each id.
   public var issuers: [String] = []
-  /// The family name and the given name, with "^" between them.
+  /// The family name and the given name, with "^" between them. Further forms follow after "=".
   public var name = ""
   /// The birth date as YYYYMMDD.
   public var birthDate = ""
