@@ -29,7 +29,8 @@ class Dataset(Sequence[Any]):
     - `affine`: [4][4], from the axes after the first to millimetres in RAS. It is NaN for a
       picture, and for a stack without a true affine.
     - `label`: the place of the target's value in `classes`, or -1 if the case has none. If any case
-      has several values, each label is a float32 vector of zeros and ones.
+      has several values, each label is a float32 vector of zeros and ones; that of a case without
+      a value is all -1, because nothing is known about it. Mask these entries in the loss.
     - `id`: the id of the series.
 
     No item is skipped. One that is erased or withheld after the set was opened raises
@@ -151,7 +152,8 @@ class Dataset(Sequence[Any]):
     def _label(self, case: Json) -> Any:
         if not self._reader.about["multilabel"]:
             return case["classes"][0] if case["classes"] else -1
-        vector = np.zeros(len(self._reader.about["classes"]), np.float32)
+        rest = 0 if case["classes"] else -1
+        vector = np.full(len(self._reader.about["classes"]), rest, np.float32)
         vector[case["classes"]] = 1
         return vector
 

@@ -154,7 +154,7 @@ def test_each_format_has_its_values(lab):
         name = names[item["id"]]
         assert np.array_equal(item["image"], expected[name]) and item["image"].dtype == np.float32
         stated = findings[list(expected).index(name)]
-        assert list(item["label"]) == [value in stated for value in data.classes]
+        assert list(item["label"]) == [value in stated if stated else -1 for value in data.classes]
         assert np.isnan(item["affine"]).all() != (name == "volume.nii.gz")
     sites.cluster.command("dataset", "get", "mixed", "-o", (fetched := lab.folder()))
     endings = sorted("".join(path.suffixes) for path in fetched.glob("train/*/*"))
