@@ -220,7 +220,7 @@ class Archive:
         """
         content, params = content_of(labels), as_query({}, encoding=encoding, sheet=sheet)
         paths = digests_of(label_rows(self._http, labels, content, params))
-        params |= {"preview": True} if dry_run else {"command": _new_command(), "alone": True}
+        params |= {"preview": True} if dry_run else {"command": _new_command()}
         return self._label(content, paths, params)
 
     def cohort(

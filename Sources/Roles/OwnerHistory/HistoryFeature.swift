@@ -1,3 +1,4 @@
+import Jobs
 import OwnerCore
 import RPC
 import SiteMessages
@@ -13,5 +14,8 @@ package struct HistoryFeature: OwnerFeature {
       try await owner.admitted(call.context) { try await HistoryReport.answer(call, at: owner) }
     }
     UndoPlan.register(on: &router, at: owner)
+    ImportKeeper(owner: owner).register(on: &router)
   }
+
+  package func addJobs(to queue: JobQueue) { ImportKeeper(owner: owner).addJob(to: queue) }
 }

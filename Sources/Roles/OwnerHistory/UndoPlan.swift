@@ -21,6 +21,8 @@ struct UndoPlan {
   /// The row versions of the confirmed plan. A retry must not undo later ones.
   private var confirmed: [RowName: UInt32]?
   private var report = HistoryReport()
+  /// The only kind of change that is taken back, if any. An upload can share an import's command.
+  private var action: RowAction?
   /// The series that selected uploads have created. They have changed no stored data, so they stay.
   private var newSeries: Set<SeriesID> = []
   /// The selected uploads, by the rows of their objects.
@@ -51,28 +53,54 @@ struct UndoPlan {
     guard let selection = request.selection, selection != ChangeSelection(),
       selection.target == nil, selection.latestCommands == 0
     else { throw RPCError(.invalidArgument, "an undo needs a command, a time or a person") }
-    let committer = Committer(.undo, at: owner, call.context)
+    let (reply, report) = try await run(selection, digest: request.plan, at: owner, call.context)
+    try await report.send(reply) { try await call.send($0) }
+  }
+
+  /// Takes back the changes of an abandoned import. Returns whether none of them is left.
+  static func takeBack(_ open: OpenImport, at owner: Owner, _ context: CallContext) async throws
+    -> Bool
+  {
+    let ticket = open.ticket ?? ImportTicket()
+    let selection = ChangeSelection(
+      commandDigits: ticket.command.hex, sinceMilliseconds: open.beganAtMilliseconds)
+    let (_, report) = try await run(selection, digest: nil, of: ticket, at: owner, context)
+    return report.entries.allSatisfy { $0.obstacle.isEmpty }
+  }
+
+  /// Plans an undo, and carries it out if it has this digest, or if `digest` is nil.
+  ///
+  /// - Parameter ticket: the abandoned import whose changes are meant, if any.
+  private static func run(
+    _ selection: ChangeSelection, digest: [UInt8]?, of ticket: ImportTicket? = nil, at owner: Owner,
+    _ context: CallContext
+  ) async throws -> (HistoryReply, HistoryReport) {
+    let committer = Committer(.undo, at: owner, context)
     var reply = HistoryReply()
     var series: Set<SeriesID> = []
     var confirmed: [RowName: UInt32]?
     var committed: Draft?
     let report = try await committer.attempting { draft in
       var plan = UndoPlan(draft: draft, selection: selection, confirmed: confirmed)
+      if let ticket {
+        try await draft.require(ticket, toBe: .abandoned)
+        plan.action = .label
+      }
       reply.undoDays = try await plan.prepare()
       confirmed = plan.confirmed
       // Keep the digest of the first attempt, because a later one finds a part of its work done.
       if reply.plan.isEmpty {
         reply.plan = sha256(plan.report.entries.filter { !$0.isKept }.flatMap { $0.encoded() })
       }
-      if request.plan.isEmpty { return plan.report }
+      if digest?.isEmpty == true { return plan.report }
       let changes = draft.changes
-      guard request.plan == reply.plan || changes.isEmpty else {
+      guard digest == nil || digest == reply.plan || changes.isEmpty else {
         throw RPCError(.failedPrecondition, "more has changed since the plan was shown; try again")
       }
       let ids = changes.filter { [.series, .object].contains($0.name.kind) }
         .map { $0.name.kind == .series ? $0.name.id : $0.facts.parent }
       series.formUnion(ids.compactMap { SeriesID($0) })
-      call.context.audit(files: Array(plan.report.subjects))
+      context.audit(files: Array(plan.report.subjects))
       try await TombstoneLedger(draft).record()
       try await committer.commit(draft)
       committed = draft
@@ -81,9 +109,9 @@ struct UndoPlan {
     }
     try await Sharing.align(Array(series), by: committer)
     if let committed { try await committer.conclude(committed) }
-    call.context.audit(
+    context.audit(
       detail: reply.command.isEmpty ? "nothing changed" : "command \(reply.command.hex)")
-    try await report.send(reply) { try await call.send($0) }
+    return (reply, report)
   }
 
   /// Puts the former values into the draft. Returns `undo_days`.
@@ -96,6 +124,7 @@ struct UndoPlan {
     func selected(_ history: RowHistory) -> [Step] {
       history.steps.filter {
         selection.includes($0) && $0.after.version <= versions[$0.after.name] ?? 0
+          && isOfAction($0)
           && ($0.isDamaged || $0.after.writtenAt >= oldest
             || undoDays > 0 && ($0.before?.version ?? 0) > 0)
       }
@@ -127,6 +156,10 @@ struct UndoPlan {
     }
     try await PatientRegister(draft).reviewUndo()
     return undoDays
+  }
+
+  private func isOfAction(_ step: Step) -> Bool {
+    action == nil || step.after.content.action == action
   }
 
   private mutating func revert(_ steps: [Step], of history: RowHistory) async throws {

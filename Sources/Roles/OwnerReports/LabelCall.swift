@@ -5,6 +5,7 @@ import Messages
 import OwnerCore
 import RPC
 import SiteMessages
+import SiteRules
 
 /// Answers a request to change labels, or to preview that.
 struct LabelCall {
@@ -17,8 +18,21 @@ struct LabelCall {
   )
     async throws -> ChangeReply
   {
+    // A call that waits must not hold a place, because the undo of an import needs one.
+    try await owner.afterImports(context) {
+      try await owner.admitted(context) {
+        try await attempt(request, isPreview: isPreview, at: owner, context)
+      }
+    }
+  }
+
+  /// Answers the request, or throws `PendingImports`.
+  static func attempt(
+    _ request: LabelRequest, isPreview: Bool, at owner: Owner, _ context: CallContext
+  ) async throws -> ChangeReply {
     let changes = request.changes
-    guard changes.allSatisfy({ $0.otherNames.count <= LabelTable.maximumOtherNames })
+    let limit = LabelTable.maximumOtherNames
+    guard changes.allSatisfy({ $0.otherNames.count <= limit && $0.claims.count <= limit })
     else { throw RPCError(.invalidArgument, "a request has too many names") }
     for change in changes {
       // An export has the value of a withdrawal as it was stored.
@@ -28,6 +42,8 @@ struct LabelCall {
     context.audit(detail: (isPreview ? "preview: " : "") + keys.joined(separator: " "))
     let committer = Committer(.label, id: CommandID(request.command), at: owner, context)
     func plan(in draft: Draft) async throws -> [TargetOutcome] {
+      let ticket = ImportTicket(command: request.command, id: request.importID)
+      if !ticket.id.isEmpty { try await draft.require(ticket, toBe: .running) }
       let labelling = Labelling(
         draft: draft, isVerbatim: request.verbatim, command: committer.command.id,
         isPreview: isPreview)
@@ -35,7 +51,8 @@ struct LabelCall {
       let call = LabelCall(changes: changes, isPreview: isPreview, draft: draft)
       try await call.dropWaiting(&outcomes)
       try await call.letWait(&outcomes)
-      if isPreview { try await call.compareNames(&outcomes) }
+      if isPreview { try await RowCheck(draft: draft).refuseContradictions(changes, &outcomes) }
+      try await call.requireSettled(outcomes, besides: ticket)
       return outcomes
     }
     if isPreview { return ChangeReply(outcomes: try await plan(in: Draft(at: owner, context))) }
@@ -86,45 +103,22 @@ struct LabelCall {
       early.filter { outcomes[$0].isWaiting }.map { changes[$0] }, in: draft)
   }
 
-  /// Fails each change whose other names stand for another case. A name that is unknown may be a
-  /// code of the table's own.
-  private func compareNames(_ outcomes: inout [TargetOutcome]) async throws {
-    let names = changes.indices.filter { outcomes[$0].failure == nil }.flatMap { index in
-      changes[index].otherNames.map { (index: index, target: $0) }
-    }
-    for part in names.parts(of: RowLimits.targets) {
-      let resolutions = try await TargetResolver(draft, patientDepth: .samples)
-        .resolve(part.map(\.target), .samples)
-      for (name, resolution) in zip(part, resolutions) {
-        if case .patient = name.target.name, case .failure(TargetResolver.notStored) = resolution {
-          outcomes[name.index].remark = CaseName.unknownPatient
-        }
-        let own = outcomes[name.index].ids.compactMap { Subject($0) }
-        guard case .success(let others) = resolution, let first = own.first,
-          let other = others.first,
-          !own.contains(where: { one in others.contains { covers(one, $0) || covers($0, one) } })
-        else { continue }
-        let refusal = RPCError(
-          .unusableLabels,
-          "\(Self.title(of: name.target)) names the \(other.level.name) \(other.bytes.shortID), but"
-            + " the row's \(first.level.name) \(first.bytes.shortID) is a different case; correct"
-            + " the row, or put 'label:' before the title of a column that names no cases")
-        outcomes[name.index] = TargetOutcome(failure: ItemFailure(refusal))
+  /// Throws `PendingImports` if a change has found its value stored by another open import. The
+  /// undo of that import would take the value away.
+  private func requireSettled(_ outcomes: [TargetOutcome], besides own: ImportTicket) async throws {
+    var rows = draft.storedRows(of: WaitingPart.rowType)
+    for (change, outcome) in zip(changes, outcomes) where outcome.failure == nil {
+      let keys = Set(change.labels.map(\.key))
+      for subject in Set(outcome.ids + outcome.holderIDs).compactMap({ Subject($0) }) {
+        let row = draft.before(.labels(subject))
+        let after = draft.labels(of: subject)
+        let isKept = keys.contains { row.content.labels.values(of: $0) == after.values(of: $0) }
+        if isKept { rows.append(row) }
       }
     }
-  }
-
-  private static func title(of target: SubjectTarget) -> String {
-    switch target.name {
-    case .patient: "the Patient ID"
-    case .accession: "the accession number"
-    case .uid: "the UID"
-    default: "the id"
-    }
-  }
-
-  private func covers(_ wider: Subject, _ subject: Subject) -> Bool {
-    wider == subject
-      || draft.found.objects(of: subject).contains { $0.lineage.subjects.contains(wider) }
+    let commands = Set(rows.compactMap { $0.command?.bytes })
+    let open = try await draft.imports(of: Array(commands))
+    let pending = open.filter { $0.isPending && $0.ticket != own }.compactMap { $0.ticket?.command }
+    guard pending.isEmpty else { throw PendingImports(commands: pending) }
   }
 }

@@ -12,10 +12,10 @@ package struct ReportFeature: OwnerFeature {
   package var commitRules: [any CommitRule] { [WaitingReportRule()] }
 
   package func register(on router: inout Router) {
-    router.unary(ImageOwnerMethods.setLabels, admittedBy: owner) {
+    router.unary(ImageOwnerMethods.setLabels) {
       try await LabelCall.answer($0, isPreview: false, at: owner, $1)
     }
-    router.unary(ImageOwnerMethods.previewLabels, admittedBy: owner) {
+    router.unary(ImageOwnerMethods.previewLabels) {
       try await LabelCall.answer($0, isPreview: true, at: owner, $1)
     }
     router.unary(ImageOwnerMethods.readReport) {

@@ -13,19 +13,23 @@ package struct Cohort: Sendable {
   package private(set) var unmatched: [TableError] = []
 
   /// What the catalogue has under a name.
-  private struct Match: Hashable {
+  private struct Match {
     let patient: [UInt8]
     let study: [UInt8]
     let series: [UInt8]
     /// The id that selects it: that of the series, or of a named file.
     let id: [UInt8]
     let date: String
+    /// The attributes by which the case is compared with its row.
+    let file: FileMetadata
+    let label: String?
+    let person: PatientRecord?
   }
 
   /// The size of the names in one question. A filter may have 4 KiB.
   private static let bytesAtOnce = 3800
 
-  /// Finds the cases. Throws a `TableError` if a row may mean several cases.
+  /// Finds the cases. Throws a `TableError` if a row is ambiguous, or contradicts itself.
   package init(_ table: CaseTable, at site: Site) async throws {
     if let row = table.rows.first(where: \.cohortNames.isEmpty) {
       throw TableError(
@@ -43,17 +47,11 @@ package struct Cohort: Sendable {
       let hint = name.similar.first { stored[$0] != nil }.map { "; " + name.suggestion(of: $0) }
       return TableError(line: line, name.absence + (hint ?? withheld))
     }
-    // Otherwise a column of Patient IDs has codes of its own.
-    let hasTrueIDs = rows.contains {
-      $0.names.dropFirst().contains { $0.isPatient && found[$0] != nil }
-    }
     var seen: Set<[UInt8]> = []
-    for (line, names) in rows {
-      guard let matches = found[names[0]] else { continue }
-      if let rule = Self.ambiguity(of: names, found) { throw TableError(line: line, rule) }
-      if hasTrueIDs, names.contains(where: { $0.isPatient && found[$0] == nil }) {
-        throw TableError(line: line, CaseName.unknownPatient)
-      }
+    for row in table.rows {
+      guard let matches = found[row.cohortNames[0]] else { continue }
+      let rule = Self.ambiguity(of: row.cohortNames, found) ?? Self.contradiction(in: row, found)
+      if let rule { throw TableError(line: row.line, rule) }
       ids += matches.map(\.id).filter { seen.insert($0).inserted }
     }
   }
@@ -68,11 +66,23 @@ package struct Cohort: Sendable {
     if case .day = names[0], case let studies = Set(matches.map(\.study)), studies.count > 1 {
       return "the patient \(names[0].text) has \(studies.count) studies; give an accession number"
     }
+    return nil
+  }
+
+  private static func contradiction(in row: CaseTable.Row, _ found: [CaseName: [Match]]) -> String?
+  {
+    if row.cohortNames.count == 1, row.claims.isEmpty { return nil }
+    let matches = found[row.cohortNames[0]] ?? []
+    var facts = CaseFacts()
+    for match in matches { facts.add(match.file, label: match.label, of: match.person) }
     let series = Set(matches.map(\.series))
-    let other = names.dropFirst().first {
-      found[$0]?.contains { series.contains($0.series) } == false
+    for name in row.cohortNames.dropFirst() {
+      let others = found[name] ?? []
+      if others.contains(where: { series.contains($0.series) }) { continue }
+      let target = SubjectTarget(name: name.name)
+      if let rule = facts.contradiction(of: target, isStored: !others.isEmpty) { return rule }
     }
-    return other.map { "\(names[0].text) and \($0.text) name different cases; correct one of them" }
+    return row.claims.compactMap { facts.contradiction(of: $0) }.first
   }
 
   private static func matches(of names: Set<CaseName>, at site: Site) async throws
@@ -144,7 +154,8 @@ package struct Cohort: Sendable {
     if case .id(let subject) = name, subject.level == .file { id = subject.bytes }
     return Match(
       patient: file.patientID, study: file.studyID, series: file.seriesID, id: id,
-      date: CalendarDay(found.dicom.studyDate)?.text ?? "")
+      date: CalendarDay(found.dicom.studyDate)?.text ?? "", file: FileMetadata(dicom: found.dicom),
+      label: found.metadata.labels[Label.patient], person: file.patient)
   }
 }
 

@@ -11,12 +11,13 @@ extension Site {
   /// - Parameters:
   ///   - verbatim: sets them as given. Otherwise a stronger or later diagnosis stays.
   ///   - preview: returns the outcomes, and changes nothing.
-  package func label(_ changes: [LabelChange], verbatim: Bool = false, preview: Bool = false)
-    async throws -> [TargetOutcome]
-  {
+  ///   - importID: the id of the running import to which the changes belong, if any.
+  package func label(
+    _ changes: [LabelChange], verbatim: Bool = false, preview: Bool = false, importID: [UInt8] = []
+  ) async throws -> [TargetOutcome] {
     let method = preview ? ImageOwnerMethods.previewLabels : ImageOwnerMethods.setLabels
     return try await change(method, changes) {
-      LabelRequest(command: command.bytes, changes: $0, verbatim: verbatim)
+      LabelRequest(command: command.bytes, changes: $0, verbatim: verbatim, importID: importID)
     }
   }
 

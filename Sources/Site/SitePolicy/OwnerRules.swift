@@ -23,6 +23,10 @@ extension MethodRule {
     .init(ImageOwnerMethods.planUndo, [.uploader, .web], .init("read history", .query)),
     .init(ImageOwnerMethods.restore, [.uploader, .web], .init("restored", .updated)),
     .init(ImageOwnerMethods.previewLabels, [.uploader, .web], .init("previewed labels", .query)),
+    .init(ImageOwnerMethods.beginLabelImport, [.uploader, .web], isRoutine: true),
+    .init(ImageOwnerMethods.renewLabelImport, [.uploader, .web], isRoutine: true),
+    .init(ImageOwnerMethods.finishLabelImport, [.uploader, .web], isRoutine: true),
+    .init(ImageOwnerMethods.abandonLabelImport, [.uploader, .web], .init("undid", .updated)),
     .init(ImageOwnerMethods.listEntries, [.uploader], .init("listed", .query)),
     .init(ImageOwnerMethods.readReport, [.uploader], .init("read a report", .read)),
     .init(

@@ -76,6 +76,7 @@ public struct RowType: Sendable {
     FormsRenewed.rowType, ListsFollowed.rowType,
     TrainingRecord.rowType,
     ReportPart.rowType, ReportsExamined.rowType, WaitingPart.rowType,
+    OpenImport.rowType, ImportLease.rowType,
     LegalHold.rowType, RetentionRule.rowType, DateAnchor.rowType,
     Dataset.rowType, DatasetCase.rowType,
   ]

@@ -58,6 +58,7 @@ import Testing
     officer: Admit EndLogins
     officer auditor: WebStatus
     web uploader: CheckFiles SetLabels Remove History Undo PlanUndo Restore PreviewLabels
+    web uploader: BeginLabelImport RenewLabelImport FinishLabelImport AbandonLabelImport
     web uploader: MergePatients SplitPatient MoveStudies ConfirmPatients
     web uploader: ConfirmStudies AcceptStatements RejectStatements ReadWaitingStatements
     web uploader: ListReviewGroups ListReviewPictures ListReviewEvents DecideReview

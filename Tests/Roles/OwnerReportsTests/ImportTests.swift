@@ -76,7 +76,7 @@ import Testing
     #expect(try await values("k", of: his) == ["c"])
   }
 
-  @Test(arguments: ["study_uid,1.8.2,1.8.1", "patient_id,200,100", "mrn,200,code-1"])
+  @Test(arguments: ["study_uid,1.8.2,1.8.1", "patient_id,200,100", "patient,200,100"])
   func twoColumnsMustNameOneCase(cells: String) async throws {
     let her = try await fixture.study(1, of: .anna)
     try await fixture.study(2, of: .bernd)
@@ -88,13 +88,57 @@ import Testing
     #expect(try await values("k", of: her) == ["y"])
   }
 
-  @Test func anUnknownPatientIDFailsIfItsColumnHasTrueOnes() async throws {
+  @Test(arguments: [
+    "mrn|999|100", "patient|code-1|100", "study_date|2026-03-01|04.03.2019",
+    "date|1/3/2026|3/4/19", "exam_date|soon|2019-03-04 10:15", "dob|1958-07-15|14.07.58",
+    "birth_year|1959|1958", "patient_name|Albers^Berta|\"ALBERS, Anna\"",
+    "first_name|Berta|A.", "name|Bernd Brandt|Dr. Anna Albers",
+  ])
+  func aRowThatContradictsItsCaseChangesNothing(cells: String) async throws {
+    let her = try await fixture.study(1, of: Person.anna.with([.studyDate: "20190304"]))
+    let parts = cells.split(separator: "|")
+    let keys = [("accession", "A1"), ("file_id", her.fileID.hex)]
+    for (title, key) in keys {
+      for level in ["", "patient"] {
+        let report = try await run("\(title),\(parts[0]),level,k\n\(key),\(parts[1]),\(level),x")
+        #expect(report.isRefused && report.results[0].failure?.message.contains("label:") == true)
+      }
+    }
+    #expect(try await values("k", of: her) == [])
+    #expect(try await statuses("accession,\(parts[0]),k\nA1,\(parts[2]),y") == [.changed])
+    #expect(try await statuses("accession,label:code,k\nA1,\(parts[1]),y") == [.changed])
+  }
+
+  @Test func anUnknownAccessionNumberContradictsAStudyThatHasAnother() async throws {
     try await fixture.study(1, of: .anna)
-    try await fixture.study(2, of: .bernd)
-    let report = try await run("accession,mrn,k\nA1,100,x\nA2,999,x")
-    #expect(report.isRefused && report.results.map(\.status) == [.changed, .failed])
-    let codes = try await run("accession,mrn,k\nA1,998,x\nA2,999,x")
-    #expect(!codes.isRefused && codes.results.map(\.remark.isEmpty) == [false, true])
+    #expect(try await run("study_uid,accession,k\n1.8.1,A9,x").isRefused)
+    #expect(try await run("accession,dob,diagnosis\nA1,2001-01-01,\nA1,,cyst").isRefused)
+  }
+
+  @Test func aRemovedCaseIsComparedToo() async throws {
+    let her = try await fixture.study(1, of: .anna)
+    try await fixture.remove(her.fileID)
+    let claim = CaseClaim(title: "name", name: "Bernd Brandt")
+    let change = LabelChange(target: SubjectTarget(name: .patient("100")), claims: [claim])
+    let outcomes = try await fixture.site.label([change], preview: true)
+    #expect(outcomes[0].failure?.error.reason == .unusableLabels)
+  }
+
+  @Test func aTableGivesPicturesWithoutAttributesTheirPatient() async throws {
+    try await fixture.study(1, of: .anna)
+    let id = try await fixture.store(TestImages.png()).fileID.hex
+    #expect(try await statuses("id,patient_id,date,name\n\(id),100,spring,x") == [.changed])
+    for code in ["case-1", "case-2"] {
+      #expect(try await statuses("id,patient\n\(id),\(code)") == [.changed])
+    }
+  }
+
+  @Test func aResultMayRepeatItsPatientsNameInOtherScripts() async throws {
+    try await fixture.study(1, of: .anna)
+    let scripts = "100||森川^花子^^^^^L^I~モリカワ^ハナコ^^^^^L^P~"
+    for (name, status) in [("Brandt^Bernd", LabelResult.Status.failed), ("ALBERS^ANNA", .changed)] {
+      #expect(try await statuses(result("A1", "Cyst.", patient: scripts + name)) == [status])
+    }
   }
 
   @Test func anIDWithoutItsZerosIsNamedAndNotGuessed() async throws {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import Tables
 import TestScheduling
 import Testing
 
@@ -86,7 +87,7 @@ import Testing
   @Test func aRowCanNameAPatientAndADay() throws {
     let rows = try file("Accession,Patient ID,Study Date,a\n,007,14.03.2026,1\nA2,008,x,2").rows
     #expect(rows.map(\.target) == [.day(patient: "007", date: "20260314"), .accession("A2")])
-    #expect(rows.map(\.labels.preview) == ["a=1", "patient_id=008, study_date=x, a=2"])
+    #expect(rows.map(\.labels.preview) == ["a=1", "study_date=x, a=2"])
     #expect(rows.map(\.otherNames) == [[], [.patient("008")]])
     let study = StudyID(marking: sha256([]))
     let ids = try file("patient_id,study_id,a\n7,\(study),1\n8,trial-1,1").rows
@@ -110,6 +111,27 @@ import Testing
   ])
   func aTableWhoseKeyIsUnclearIsRefused(text: String, start: String) {
     #expect(refusal(text).hasPrefix(start))
+  }
+
+  @Test func tooManyCellsAreRefusedBeforeAnyRowIsRead() {
+    var options = InputTable.Options()
+    options.maximumCells = 5
+    let text = Array("uid,a,b\n1,#REF!,\n2,\"x,\ny\",z\n3,,".utf8)
+    let error = #expect(throws: TableError.self) { try LabelFile(text, named: "", options) }
+    #expect(error == TableError(line: 5, "a table may have 5 cells; split it"))
+  }
+
+  @Test func anOverlongReportIsRefusedBeforeItIsDecoded() {
+    let start = "MSH|^~\\&|||||20260305||ORU^R01|1|P|2.5\rOBR|1||A1\rOBX|1|TX|x||"
+    // No character set has been named for these bytes.
+    let file = Array(start.utf8) + [UInt8](repeating: 0xFF, count: (8 << 20) + 1)
+    let error = #expect(throws: TableError.self) { try LabelFile(file, named: "", .init()) }
+    #expect(error?.rule.hasPrefix("a report may have") == true)
+  }
+
+  @Test func aRowOfAnExportMustBeWhole() {
+    let text = "sha256,level,key,value,frame,box\n\(sha256([]).hex),file,k\n"
+    #expect(refusal(text).hasPrefix("2: the row has 3 cells"))
   }
 
   @Test func hl7FollowsAByteOrderMarkOrTheGivenEncoding() throws {

@@ -29,11 +29,13 @@ import Testing
   private func run(_ rows: [LabelAssignment], by labeller: Labeller) async throws
     -> LabelImport.Report
   {
-    let work = LabelImport(rows, by: labeller) {
-      undos.withLock { $0 += 1 }
-      return true
-    }
-    return try await work.run(isPreview: false)
+    let transaction = LabelImport.Transaction(
+      labeller: labeller, take: { _ in },
+      abandon: {
+        undos.withLock { $0 += 1 }
+        return true
+      })
+    return try await LabelImport(rows, by: labeller, in: transaction).run(isPreview: false)
   }
 
   private var labelled: [SubjectTarget.Name?] {

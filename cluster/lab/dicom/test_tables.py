@@ -94,6 +94,32 @@ def test_an_ambiguous_table_changes_nothing(sites):
     assert labels_of(sites, hers) == labels_of(sites, his) == {}
 
 
+def test_a_row_that_contradicts_itself_is_refused_at_each_door(sites):
+    one = study(sites)
+    for title, value in {"study_date": "2019-03-04", "patient_name": "Nobody^Known"}.items():
+        path = save(sites, f"accession,{title},k\n{one.AccessionNumber},{value},x\n")
+        for words in (["ls"], ["rm"], ["admin", "study", "withhold"]):
+            code, messages = typed(sites, *words, "--from", path)
+            assert code == 65 and f"line 2: '{title}' differs" in messages
+        for door in (sites.python.label, sites.python.cohort):
+            with pytest.raises(sfmedir.Error, match=f"'{title}' differs"):
+                door(path)
+    assert labels_of(sites, one) == {}
+
+
+def test_a_filtered_workbook_is_only_read(sites):
+    shown, hidden = study(sites), study(sites)
+    book = openpyxl.Workbook()
+    for row in (["accession", "k"], [shown.AccessionNumber, "x"], [hidden.AccessionNumber, "y"]):
+        book.active.append(row)
+    book.active.row_dimensions[3].hidden = True
+    book.save(file := io.BytesIO())
+    path = save(sites, file.getvalue(), "filtered.xlsx")
+    for *words, wanted in (("ls", "--from", 0), ("rm", "--from", 65), ("label", "--import", 65)):
+        code, messages = typed(sites, *words, path)
+        assert code == wanted and "hides 1 row" in messages
+
+
 def test_a_dry_run_names_what_would_change(sites):
     one = study(sites)
     sites.cluster.command("label", one.AccessionNumber, "grade=1")

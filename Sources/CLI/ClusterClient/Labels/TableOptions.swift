@@ -37,12 +37,18 @@ package struct CaseTableOptions: ParsableArguments, Sendable {
 
   /// Reads the table, or returns nil if none is given.
   ///
-  /// - Parameter readsDates: whether a date narrows a patient to one study.
-  package func table(readsDates: Bool = true, _ output: Output) throws -> CaseTable? {
+  /// - Parameters:
+  ///   - readsDates: whether a date narrows a patient to one study.
+  ///   - isForChange: whether the command changes the table's cases.
+  package func table(readsDates: Bool = true, isForChange: Bool = false, _ output: Output) throws
+    -> CaseTable?
+  {
     guard let from else { return nil }
     let bytes = try reading.bytes(of: from)
+    var options = reading.options
+    options.isForChange = isForChange
     do {
-      let table = try CaseTable(bytes, reading.options, readsDates: readsDates)
+      let table = try CaseTable(bytes, options, readsDates: readsDates)
       for remark in table.remarks { output.remark(printable("\(from): \(remark)")) }
       return table
     } catch { throw CommandFailure(error, in: from) }

@@ -30,7 +30,7 @@ struct LabelCommand: ClusterCommand {
       series_uid, instance_uid, accession, or patient_id with study_date. The columns level, frame \
       and box work like the options. Each other column is a key. Several rows of one target give \
       several values. An empty cell or NA changes nothing, and (none) removes the label. If a row \
-      is wrong or ambiguous, no row is imported.
+      is wrong, is ambiguous or contradicts its case, no row is imported.
 
       HL7 results set, correct and withdraw the labels diagnosis and report. The latest statement \
       wins. A result whose study is not stored yet waits for it for 90 days.
@@ -223,11 +223,10 @@ struct LabelCommand: ClusterCommand {
       }
     } catch let interruption as LabelImport.Interruption {
       var failure = CommandFailure(interruption.cause, during: "importing")
-      let command = owner.command.bytes.shortID
       failure.advice =
         interruption.isUndone
         ? "the import was taken back, so nothing has changed"
-        : "some rows may be imported; run the command again, or 'sfmedir undo \(command)'"
+        : "the owner takes back an unfinished import by itself; run the command again"
       // After Ctrl-C no failure is printed.
       if Task.isCancelled { output.remark(failure.advice) }
       throw failure

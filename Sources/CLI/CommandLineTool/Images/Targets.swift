@@ -73,6 +73,7 @@ struct ListedTargets: ParsableArguments, Sendable {
     let line: Int
     let name: CaseName
     let named: Targets.Named
+    let claims: [CaseClaim]
   }
 
   /// What a command does with the cases in a table.
@@ -84,19 +85,20 @@ struct ListedTargets: ParsableArguments, Sendable {
     case removal
   }
 
-  /// Returns the targets. Throws if a row of the table is ambiguous, so that nothing changes.
+  /// Returns the targets. Throws if a row is ambiguous or contradicts itself.
   func resolved(at owner: Site, for use: Use, _ output: Output) async throws -> [Targets.Named] {
     let rows = try rows(readsDates: use != .consent, output)
     let outcomes = try await owner.label(
-      rows.map { LabelChange(target: $0.named.target) }, preview: true)
+      rows.map { LabelChange(target: $0.named.target, claims: $0.claims) }, preview: true)
     let unmatched = zip(rows, outcomes).filter { $1.failure?.error.reason == .notStored }.map(\.0)
     let suggestions = try await Labeller(owner).suggestions(for: unmatched.map(\.name))
     for row in unmatched {
       guard let text = suggestions[row.name] else { continue }
       output.remark(printable("\(table.from ?? "") line \(row.line): \(row.name.absence); \(text)"))
     }
-    for (row, outcome) in zip(rows, outcomes) where use != .consent {
+    for (row, outcome) in zip(rows, outcomes) {
       var error = outcome.failure?.error
+      if use == .consent, error?.reason != .unusableLabels { continue }
       if use == .removal, outcome.ids.contains(where: { Subject($0)?.level == .patient }) {
         do { _ = try await owner.subjectsToErase(for: row.named.target) } catch let doubt
           as RPCError
@@ -106,13 +108,15 @@ struct ListedTargets: ParsableArguments, Sendable {
       guard let error, error.reason != .notStored else { continue }
       throw CommandFailure(TableError(line: row.line, error.message), in: table.from ?? "")
     }
-    return try await rows.map(\.named) + typed.resolved(by: IDCompletion(owner, at: .imageOwner))
+    var seen: Set<CaseName> = []
+    let listed = rows.filter { seen.insert($0.name).inserted }.map(\.named)
+    return try await listed + typed.resolved(by: IDCompletion(owner, at: .imageOwner))
   }
 
   /// Returns the targets in the table. Throws unless each row has just one name.
   private func rows(readsDates: Bool, _ output: Output) throws -> [Row] {
-    var seen: Set<CaseName> = []
-    return try (table.table(readsDates: readsDates, output)?.rows ?? []).compactMap { row in
+    let listed = try table.table(readsDates: readsDates, isForChange: true, output)
+    return try (listed?.rows ?? []).map { row in
       let texts = row.names.map(\.text)
       guard texts.count == 1, let name = row.names[0].name else {
         let rule =
@@ -121,9 +125,8 @@ struct ListedTargets: ParsableArguments, Sendable {
           : "\(texts[0]) and \(texts[1]) could both name the case; keep one of their columns"
         throw CommandFailure(TableError(line: row.line, rule), in: table.from ?? "")
       }
-      guard seen.insert(row.names[0]).inserted else { return nil }
       let named = Targets.Named(text: texts[0], target: SubjectTarget(name: name))
-      return Row(line: row.line, name: row.names[0], named: named)
+      return Row(line: row.line, name: row.names[0], named: named, claims: row.claims)
     }
   }
 }

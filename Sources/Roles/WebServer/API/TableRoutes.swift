@@ -30,14 +30,15 @@ struct TableRoutes {
     let options = try options(in: parameters)
     let isPreview = try parameters.flag("preview")
     let hasPaths = try parameters.flag("paths")
-    let ownsCommand = try parameters.flag("alone") || parameters.all("command").isEmpty
+    // The API still takes this parameter.
+    _ = try parameters.flag("alone")
     let site = context.site.with(command: try parameters.command())
     // Each row would be refused, but only after the answer has begun.
     guard site.person.roles.contains(.uploader) else {
       throw Problem(403, "This needs the role uploader.")
     }
     let (file, memory) = try await parse { try Self.file(in: $0, hasPaths: hasPaths, options) }
-    let work = LabelImport(file.rows, at: site, ownsCommand: ownsCommand)
+    let work = LabelImport(file.rows, at: site)
     return Self.lines(leaving: memory) { send in
       let (progress, reporter) = AsyncStream.makeStream(of: JSONObject.self)
       // A client that leaves must not leave half of an import.
@@ -54,7 +55,7 @@ struct TableRoutes {
       for await line in progress { try await send([line]) }
       let report: LabelImport.Report
       do { report = try await running.value } catch {
-        return try await send([Self.json(error, command: site.command)])
+        return try await send([Self.json(problem: error)])
       }
       try await send(zip(file.rows, report.results).lazy.map(Self.json))
       var summary = report.results.summary
@@ -124,8 +125,8 @@ struct TableRoutes {
       }
       digests[member.key] = try JSONFields.id(digits, "paths", 32)
     }
-    var file = try LabelFile(
-      Array(body.dropFirst(hasPaths ? line.count + 1 : 0)), named: "", options)
+    let bytes = hasPaths ? Array(body.dropFirst(line.count + 1)) : body
+    var file = try LabelFile(bytes, named: "", options)
     file.rows = file.rows.compactMap { written in
       var row = written
       if row.labels.isEmpty, row.skipped.isEmpty { row.skipped = "the row has no label" }
@@ -173,14 +174,14 @@ struct TableRoutes {
   }
 
   /// Returns the last line of an import that has failed.
-  private static func json(_ error: any Error, command: CommandID) -> JSONObject {
+  private static func json(problem error: any Error) -> JSONObject {
     let interruption = error as? LabelImport.Interruption
     var line = Problem(interruption?.cause ?? error).json
     line["type"] = "problem"
     line["advice"] = .string(
       interruption?.isUndone == false
-        ? "Some rows may be imported. Import the file again, or undo the command"
-          + " \(command.bytes.shortID)." : "Nothing was changed.")
+        ? "The archive takes back an unfinished import by itself. Import the file again."
+        : "Nothing was changed.")
     return line
   }
 }

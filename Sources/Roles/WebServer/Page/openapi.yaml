@@ -645,7 +645,7 @@ paths:
     post:
       operationId: readTable
       summary: Read a file of labels, as 'sfmedir label --import' does
-      description: It is CSV, a workbook or HL7, and may have 64 MiB and 1,000,000 cells. Nothing is changed. A problem names the wrong line.
+      description: It is CSV, a workbook or HL7, and may have 64 MiB and 1,000,000 cells. Nothing is changed. A problem names the wrong line, or a hidden row of a workbook.
       parameters:
         - &encoding {name: encoding, in: query, schema: {type: string}, description: "The character set of a text file, such as windows-1252. By default UTF-8."}
         - &sheet {name: sheet, in: query, schema: {type: string}, description: "The sheet, if a workbook has several tables."}
@@ -659,12 +659,12 @@ paths:
     post:
       operationId: importLabels
       summary: Import a file of labels, or preview that
-      description: It needs the role uploader, and takes the files of /api/tables. If a row of a table fails, no row is imported. An import goes on if the client leaves, and may be repeated.
+      description: It needs the role uploader, and takes the files of /api/tables. If a row of a table fails, no row is imported. An import goes on if the client leaves, and may be repeated. If it breaks off, the archive takes its labels back.
       parameters:
         - *encoding
         - *sheet
         - *command
-        - {name: alone, in: query, schema: {type: boolean}, description: "The given command has no other changes, so the server undoes it if the import breaks off. It does so for a command that it has chosen."}
+        - {name: alone, in: query, schema: {type: boolean}, description: It has no effect.}
         - {name: preview, in: query, schema: {type: boolean}, description: Nothing is changed.}
         - {name: paths, in: query, schema: {type: boolean}, description: "A JSON object in one line comes before the file. It has the SHA-256 of each path in the table, or null to leave that path out."}
       requestBody: {required: true, content: *file}
@@ -681,7 +681,7 @@ paths:
     post:
       operationId: findCohort
       summary: Find the cases that the rows of a table name
-      description: The table is CSV or a workbook. A problem names a row that is malformed, or that may mean several cases.
+      description: The table is CSV or a workbook. A problem names a row that is malformed, contradicts itself, or may mean several cases.
       parameters: [*encoding, *sheet]
       requestBody: {required: true, content: *file}
       responses:

@@ -263,7 +263,7 @@ class TableDialog {
     this.use.disabled = this.option.disabled = true;
     this.cancel.textContent = "Close";
     return this.attempt(async () => {
-      const report = await this.send({ command, alone: "true" }, signal).catch((error) => {
+      const report = await this.send({ command }, signal).catch((error) => {
         if (!this.node.open) offerUndo(sentences(error), () => undoCommand(command), true);
         throw error;
       });

@@ -12,6 +12,8 @@ package struct LabelAssignment: Equatable, Sendable {
   package var target: CaseName
   /// The other names that the row has for its case. They must not name another one.
   package var otherNames: [CaseName] = []
+  /// The dates and the patient's name in the row. Its case must not contradict them.
+  package var claims: [CaseClaim] = []
   /// Whether the labels are set on a patient, study, series or file. For example, if the row's
   /// `target` names a file and the level is `study`, the file's study gets the labels. With
   /// `unspecified`, the target itself gets them.
@@ -95,6 +97,7 @@ package struct LabelFile: Sendable {
         var row = LabelAssignment(target: written.target, labels: written.labels)
         row.origin = origin(written.line)
         row.otherNames = written.otherNames
+        row.claims = written.claims
         row.level = written.level
         row.isVerbatim = table.isVerbatim
         return row

@@ -27,20 +27,24 @@ struct LabelColumns {
   let layout: Layout
   private let titles: [String]
   private let cases: CaseColumns
+  private let claims: ClaimColumns?
   private var labelling: [Labelling] = []
   /// How often each word for a missing value has occurred, and its first line.
   private var missing: [String: (count: Int, line: Int)] = [:]
   /// The first number in an unusual spelling, such as 4.0 or 4e0, with its key.
   private var number: Label?
+  /// The key under which a column of Patient IDs is stored, because the rows name files.
+  private var storedPatientKey: String?
 
   /// The cell that removes a key. An empty cell changes nothing, because most sheets have gaps.
   static let removal = "(none)"
   private static let places = ["level", "frame", "box"]
 
   static func title(for key: String) -> String {
+    let isAboutCase = CaseColumns.kind(ofTitle: key) != nil || ClaimColumns.isCompared(key)
     let isReserved =
-      CaseColumns.kind(ofTitle: key)?.isAlwaysName == true || (places + ["group"]).contains(key)
-      || isNameless(key) || self.key(ofTitle: key) != key
+      isAboutCase || (places + ["group"]).contains(key) || isNameless(key)
+      || self.key(ofTitle: key) != key
     return isReserved ? CaseColumns.keyMark + key : key
   }
 
@@ -55,12 +59,17 @@ struct LabelColumns {
     title.isEmpty || title.hasPrefix("unnamed:_")
   }
 
+  static func layout(of titles: [String]) -> Layout {
+    if titles == LabelTable.exactColumns { return .exact }
+    return ExportManifest.layouts.contains(titles) ? .manifest : .sheet
+  }
+
   init(_ table: InputTable) throws(TableError) {
     titles = table.titles
-    layout =
-      titles == LabelTable.exactColumns
-      ? .exact : ExportManifest.layouts.contains(titles) ? .manifest : .sheet
+    layout = Self.layout(of: table.titles)
     cases = try CaseColumns(table, readsDates: layout == .sheet)
+    claims = layout == .sheet ? ClaimColumns(table, readsDates: true) : nil
+    if layout != .sheet { try table.requireWholeRows() }
     for title in Self.places where titles.firstIndex(of: title) != titles.lastIndex(of: title) {
       throw TableError(line: table.line, "the column \(title) occurs twice")
     }
@@ -86,6 +95,11 @@ struct LabelColumns {
     {
       "'\($0)' counts as an empty cell (\($1.count) \($1.count == 1 ? "time" : "times"), first in"
         + " line \($1.line)); to store it, write json:\(JSONValue.string($0).text)"
+    }
+    if let key = storedPatientKey {
+      remarks.append(
+        "'\(key)' is compared with each file's Patient ID, and stored as a label; to give a patient"
+          + " to files without one, name the column '\(Label.patient)'")
     }
     if let number {
       remarks.append(
@@ -123,23 +137,25 @@ struct LabelColumns {
     let naming = names[0].kind.isAlwaysName ? [] : names.map(\.kind) + [.date]
     // A table that has only boxes marks findings without naming them.
     let unnamed = labelling.isEmpty && box != nil ? [Label(key: "finding", value: "marked")] : []
-    row.labels = (try labels(of: line, besides: naming) + unnamed).map {
-      $0.placed(frameNumber: frame ?? 0, box: box)
-    }
-    // A file without attributes gets its patient from the table.
-    let hasPatient = ![.digest, .fileID, .id, .path].contains(names[0].kind)
-    row.otherNames = names.dropFirst().filter { $0.kind != .patient || hasPatient }.map(\.name)
+    let stated = try labels(of: line, besides: naming, namesFile: names[0].kind.isOfFile)
+    row.labels = (stated + unnamed).map { $0.placed(frameNumber: frame ?? 0, box: box) }
+    row.otherNames = names.dropFirst().map(\.name)
+    row.claims = claims?.claims(in: line, about: names[0]) ?? []
     return [row]
   }
 
-  private mutating func labels(of line: InputTable.Row, besides naming: [CaseColumns.Kind])
-    throws(TableError)
-    -> [Label]
-  {
+  private mutating func labels(
+    of line: InputTable.Row, besides naming: [CaseColumns.Kind], namesFile: Bool
+  ) throws(TableError) -> [Label] {
     var labels: [Label] = []
     for one in labelling where one.kind.map(naming.contains) != true {
       let text = line[one.column]
       if text.isEmpty { continue }
+      if one.kind == .patient, one.key != Label.patient, text != Self.removal {
+        // The case has this Patient ID already, unless it is a file without attributes.
+        guard namesFile else { continue }
+        storedPatientKey = one.key
+      }
       if text == Self.removal {
         labels.append(Label(key: one.key))
       } else if CellWords.isMissing(text), !(one.hasSigns && text.first?.isDash == true) {

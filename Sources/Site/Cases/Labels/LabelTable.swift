@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SiteMessages
 import Tables
 
 /// A table of labels, parsed in the same way for all clients (docs/formats/labels.md).
@@ -19,6 +20,8 @@ package struct LabelTable {
     package var labels: [Label] = []
     /// The other names that the lines have for the case.
     var otherNames: [CaseName] = []
+    /// What else the lines say about the case.
+    var claims: [CaseClaim] = []
   }
 
   private struct Place: Hashable {
@@ -32,8 +35,8 @@ package struct LabelTable {
   /// export of a site's files contains.
   package static let exactColumns = ["sha256", "level", "key", "value", "frame", "box"]
 
-  /// The most further names of one case.
-  package static let maximumOtherNames = 8
+  /// The most further names of one case, and the most claims about it.
+  package static let maximumOtherNames = 16
 
   package private(set) var rows: [Row] = []
   /// Whether the table comes from an export, and has the labels exactly as they were stored. The
@@ -51,11 +54,16 @@ package struct LabelTable {
 
   /// Parses a table of labels. Throws if any row is wrong or contradicts another one.
   ///
-  /// The options' `maximumCells` limits the number of labels plus the number of their subjects.
+  /// The options' `maximumCells` limits the filled cells of a sheet. In an export's table it limits
+  /// the number of labels plus the number of their subjects.
   init(_ bytes: [UInt8], _ options: InputTable.Options) throws(TableError) {
-    let table = try InputTable(
-      bytes, options, wanted: CaseColumns.wanted, isHeader: CaseColumns.isHeader)
     let maximumCells = options.maximumCells
+    var changing = options
+    changing.isForChange = true
+    let table = try InputTable(
+      bytes, changing, wanted: CaseColumns.wanted,
+      maximumCells: { LabelColumns.layout(of: $0) == .sheet ? maximumCells : Int.max },
+      isHeader: CaseColumns.isHeader)
     var columns = try LabelColumns(table)
     isVerbatim = columns.layout != .sheet
     var cells = 0
@@ -76,6 +84,15 @@ package struct LabelTable {
       }
     }
     remarks = table.remarks + columns.remarks
+    // The first row of a case has what all its lines say, but without a label it is not checked.
+    for (place, index) in rowIndices where !place.origin.isEmpty {
+      guard let first = rowIndices[Place(target: place.target, level: place.level)], first != index
+      else { continue }
+      let whole = rows[first]
+      guard whole.labels.isEmpty else { continue }
+      rows[index].otherNames = whole.otherNames
+      rows[index].claims = whole.claims
+    }
   }
 
   private mutating func merge(_ row: Row) throws(TableError) {
@@ -90,6 +107,10 @@ package struct LabelTable {
         throw TableError(line: row.line, "the lines of \(row.target.text) name different cases")
       }
       rows[first].otherNames.append(name)
+    }
+    // A case has few spellings of its values, so the first claims include a wrong one, if any.
+    for claim in row.claims where rows[first].claims.count < Self.maximumOtherNames {
+      if !rows[first].claims.contains(claim) { rows[first].claims.append(claim) }
     }
     var changed: Set<Int> = []
     for label in row.labels {

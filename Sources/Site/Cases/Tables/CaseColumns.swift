@@ -9,8 +9,11 @@ struct CaseColumns {
     case digest, fileID, id, instanceUID, path, uid, seriesUID, studyUID, accession
     case seriesID, studyID, patient, date
 
-    /// Whether the column is a name in every row. The others are labels beside such a name.
+    /// Whether the column is a name in every row. The others can be labels beside such a name.
     var isAlwaysName: Bool { ![.seriesID, .studyID, .patient, .date].contains(self) }
+
+    /// Whether the column can name a file without attributes.
+    var isOfFile: Bool { [.digest, .fileID, .id, .path].contains(self) }
   }
 
   struct Name {
@@ -75,13 +78,21 @@ struct CaseColumns {
     var names: [Name] = []
     var firstColumns: [Kind: Int] = [:]
     for (index, kind) in columns where kind != .date {
-      // A malformed cell is only a mistake if the row depends on it.
-      let found =
-        names.isEmpty ? try name(in: index, of: kind, row) : try? name(in: index, of: kind, row)
+      // Beside a name, a malformed id of the archive may be a number of the table's own.
+      let isSpare = !names.isEmpty && ![.patient, .accession].contains(kind)
+      let found: CaseName?
+      if isSpare {
+        found = try? name(in: index, of: kind, row)
+      } else {
+        found = try name(in: index, of: kind, row)
+      }
       guard let name = found else { continue }
       if let earlier = names.last, earlier.kind == kind, let other = firstColumns[kind] {
-        if earlier.name == name || kind == .patient && names.count > 1 { continue }
-        throw ambiguity(of: other, index, line: row.line)
+        if earlier.name == name { continue }
+        // Beside a case, each further name of its patient is compared with that case.
+        guard kind == .patient, names[0].kind != .patient else {
+          throw ambiguity(of: other, index, line: row.line)
+        }
       }
       firstColumns[kind] = index
       names.append(Name(kind: kind, name: name))
@@ -150,6 +161,7 @@ struct CaseColumns {
     -> CaseName?
   {
     if row[column].isEmpty || CellWords.isMissing(row[column]) { return nil }
+    if kind == .patient, row[column] == LabelColumns.removal { return nil }
     let title = titles[column]
     try row.refuseError(in: column, titled: title)
     if kind == .path {

@@ -15,13 +15,8 @@ package enum CaseName: Hashable, Sendable {
   /// the digits of an id.
   case day(patient: String, date: String)
 
-  /// An owner's remark on a row whose further name is a Patient ID that no stored patient has.
-  package static let unknownPatient = "the patient of this case does not have the row's Patient ID"
-
   /// The number of unmatched names of a table for which ``similar`` ones are looked up.
   package static let explainedCount = 50
-
-  package var isPatient: Bool { if case .patient = self { true } else { false } }
 
   /// The name as a text for messages.
   package var text: String {

@@ -1,11 +1,13 @@
 import Base
+import Dicom
 import Messages
+import SiteMessages
 import Tables
 
 /// A column of dates. One date such as 14/03/2026 shows how to read 03/04/2026 in the same column.
 struct DayColumn {
   private let column: Int
-  private let title: String
+  let title: String
   private var order: TimeRange.Order?
 
   init(_ column: Int, of table: InputTable) {
@@ -31,5 +33,25 @@ struct DayColumn {
     do { return try TimeRange.day(text, of: "the date in '\(title)'", order: order).text } catch {
       throw TableError(line: row.line, error.description)
     }
+  }
+
+  /// Returns each day or year that the cell of a row may mean, in the form of a `CaseClaim`. An
+  /// empty cell has no reading.
+  func readings(in row: InputTable.Row) -> [String] {
+    let text = row[column].wholeNumberWithPoint ?? row[column]
+    if text.isEmpty || CellWords.isMissing(text) { return [] }
+    if Label.isDate(text) { return [String(text.prefix(8))] }
+    if text.utf8.count == 4, UInt(text) != nil { return [text] }
+    let orders = order.map { [$0] } ?? TimeRange.Order.allCases
+    func days(_ text: String) -> [String] {
+      orders.compactMap { try? TimeRange.day(text, of: "", order: $0).text }
+    }
+    var all = days(text)
+    // A year with two digits comes last, or first.
+    let date = text.contains(":") ? text.prefix { $0 != " " } : text[...]
+    for century in all.isEmpty ? ["19", "20"] : [] {
+      all += days("\(date.dropLast(2))\(century)\(date.suffix(2))") + days("\(century)\(date)")
+    }
+    return all.isEmpty ? [CaseClaim.unreadableDate] : Set(all).sorted()
   }
 }

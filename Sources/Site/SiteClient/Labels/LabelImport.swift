@@ -7,7 +7,7 @@ import SiteMessages
 /// Imports the rows of files of labels, either all or none (docs/formats/labels.md#import).
 ///
 /// A preview of all rows comes first, so that a wrong row stops the import before its first change.
-/// If the import breaks off later, it takes its changes back.
+/// If the import breaks off later, the owner takes its changes back, even if this process dies.
 package struct LabelImport: Sendable {
   package enum Stage: String, Sendable { case checking, changing }
   package typealias Progress = (Stage, _ done: Int, _ total: Int) async throws -> Void
@@ -25,33 +25,32 @@ package struct LabelImport: Sendable {
     package let isUndone: Bool
   }
 
-  private let rows: [LabelAssignment]
-  private let labeller: Labeller
-  /// Takes back the import's command, and returns whether nothing of it is left.
-  private let undo: @Sendable () async throws -> Bool
+  /// The calls with which the owner keeps the changes of an import together.
+  struct Transaction: Sendable {
+    enum Step: Sendable { case begin, renew, finish }
 
-  private static let remarkOnCodes =
-    CaseName.unknownPatient + ", nor does that of any other row; the column counts as a label"
-
-  init(
-    _ rows: [LabelAssignment], by labeller: Labeller,
-    undo: @escaping @Sendable () async throws -> Bool
-  ) {
-    self.rows = rows
-    self.labeller = labeller
-    self.undo = undo
+    /// Makes the changes.
+    let labeller: Labeller
+    let take: @Sendable (Step) async throws -> Void
+    /// Takes back the changes, and returns whether none of them is left.
+    let abandon: @Sendable () async throws -> Bool
   }
 
-  /// - Parameter ownsCommand: whether the site's command has no other changes, such as an upload,
-  ///   and may therefore be undone.
-  package init(_ rows: [LabelAssignment], at site: Site, ownsCommand: Bool = true) {
-    self.init(rows, by: Labeller(site)) {
-      guard ownsCommand else { return false }
-      let selection = ChangeSelection(commandDigits: site.command.description)
-      let planned = try await site.undo(selection, keeping: 0)
-      if planned.count == 0 { return true }
-      return try await site.undo(selection, plan: planned.reply.plan, keeping: 0).staying == 0
-    }
+  private let rows: [LabelAssignment]
+  private let labeller: Labeller
+  private let transaction: Transaction
+
+  /// The time between two renewals. The owner ends an import after 25 s without one.
+  private static let renewalPause = Duration.seconds(5)
+
+  init(_ rows: [LabelAssignment], by labeller: Labeller, in transaction: Transaction) {
+    self.rows = rows
+    self.labeller = labeller
+    self.transaction = transaction
+  }
+
+  package init(_ rows: [LabelAssignment], at site: Site) {
+    self.init(rows, by: Labeller(site), in: Transaction(at: site))
   }
 
   /// Returns what each row changes. With `isPreview`, or if the report is refused, nothing has
@@ -62,7 +61,6 @@ package struct LabelImport: Sendable {
       try await progress(.checking, $0, $1)
     }
     markContradictions(in: &outcomes, of: steps)
-    let doubted = markUnknownPatients(in: &outcomes, of: steps)
     let previewed = LabelResult.all(for: rows, steps, outcomes)
     let unmatched = rows.indices.filter { previewed[$0].status == .unmatched }
     let suggestions = try await labeller.suggestions(for: unmatched.map { rows[$0].target })
@@ -72,7 +70,6 @@ package struct LabelImport: Sendable {
       let answers = try await change(chosen.map { steps[$0] }, progress)
       for (index, answer) in zip(chosen, answers) { outcomes[index] = answer }
     }
-    if let doubted { outcomes[doubted].remark = Self.remarkOnCodes }
     var results = LabelResult.all(for: rows, steps, outcomes)
     for index in unmatched where results[index].status == .unmatched {
       guard let text = suggestions[rows[index].target] else { continue }
@@ -84,17 +81,26 @@ package struct LabelImport: Sendable {
   private func change(_ steps: [Labeller.Step], _ progress: Progress) async throws
     -> [TargetOutcome]
   {
+    try await transaction.take(.begin)
+    let renewing = Task { [transaction] in
+      while (try? await Runtime.clock.sleep(for: Self.renewalPause)) != nil, !Task.isCancelled {
+        // The next change fails if the owner has ended the import.
+        try? await transaction.take(.renew)
+      }
+    }
+    defer { renewing.cancel() }
     do {
-      let outcomes = try await labeller.send(steps, of: rows, .change) {
+      let outcomes = try await transaction.labeller.send(steps, of: rows, .change) {
         try await progress(.changing, $0, $1)
       }
       // Rows of different calls can exceed a limit together, and others may have changed a case.
       if let error = refusal(in: outcomes, of: steps) { throw error }
+      try await transaction.take(.finish)
       return outcomes
     } catch {
       // The undo must run although the caller may be cancelled.
-      let isUndone = await Task { [undo] in (try? await undo()) == true }.value
-      throw Interruption(cause: error, isUndone: isUndone)
+      let undoing = Task { [transaction] in (try? await transaction.abandon()) == true }
+      throw Interruption(cause: error, isUndone: await undoing.value)
     }
   }
 
@@ -124,23 +130,27 @@ package struct LabelImport: Sendable {
       }
     }
   }
+}
 
-  /// Fails each row with an unknown Patient ID beside its name, if other rows show that the column
-  /// has true ones. Otherwise it has codes, and this returns the first step with one.
-  private func markUnknownPatients(in outcomes: inout [TargetOutcome], of steps: [Labeller.Step])
-    -> Int?
-  {
-    let stating = steps.indices.filter {
-      outcomes[$0].failure == nil && rows[steps[$0].row].otherNames.contains(where: \.isPatient)
+extension LabelImport.Transaction {
+  fileprivate init(at site: Site) {
+    let ticket = ImportTicket(command: site.command.bytes, id: Runtime.entropy.bytes(16))
+    labeller = Labeller(call: { changes, isVerbatim, _ in
+      try await site.label(changes, verbatim: isVerbatim, importID: ticket.id)
+    })
+    take = { step in
+      switch step {
+      // The owner first waits for an earlier run of the same command.
+      case .begin: _ = try await site.call(ImageOwnerMethods.beginLabelImport, ticket, seconds: 600)
+      case .renew: _ = try await site.call(ImageOwnerMethods.renewLabelImport, ticket, seconds: 10)
+      case .finish: _ = try await site.call(ImageOwnerMethods.finishLabelImport, ticket)
+      }
     }
-    let unknown = stating.filter { outcomes[$0].remark == CaseName.unknownPatient }
-    let hasCodes = unknown.count == stating.count
-    for index in unknown {
-      outcomes[index].remark = ""
-      if hasCodes { continue }
-      outcomes[index].failure = ItemFailure(RPCError(.unusableLabels, CaseName.unknownPatient))
+    abandon = {
+      let seconds = CallTimeouts.longestSeconds
+      return try await site.call(ImageOwnerMethods.abandonLabelImport, ticket, seconds: seconds)
+        .isUndone
     }
-    return hasCodes ? unknown.first : nil
   }
 }
 

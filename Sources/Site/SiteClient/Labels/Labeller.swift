@@ -153,10 +153,11 @@ package struct Labeller: Sendable {
 
   private static func change(of step: Step, in row: LabelAssignment, _ pass: Pass) -> LabelChange {
     guard pass != .naming else { return LabelChange(target: step.target) }
-    let others = pass == .preview ? row.otherNames.compactMap(\.name) : []
-    return LabelChange(
-      target: step.target, labels: row.labels, otherNames: others.map { SubjectTarget(name: $0) },
-      waits: row.isResult)
+    var change = LabelChange(target: step.target, labels: row.labels, waits: row.isResult)
+    guard pass == .preview else { return change }
+    change.otherNames = row.otherNames.compactMap(\.name).map { SubjectTarget(name: $0) }
+    change.claims = row.claims
+    return change
   }
 }
 
