@@ -523,8 +523,8 @@ package.targets += layer(
     "Messages", "Monitoring", "RPC", "Simulator", "TestScheduling", "TestSupport"]),
   .testTarget(name: "ParticipantTests", dependencies: ["Base", "Campaigns", "DaemonSupport",
     "Enrollment", "Federation", "ImageOwner", "ImageTestSupport", "LearningMessages",
-    "LearningPolicy", "Messages", "Monitoring", "OwnerTraining", "Participant", "RPC",
-    "Similarity", "SiteMessages", "TestScheduling", "TestSupport"]),
+    "LearningPolicy", "Messages", "Monitoring", "OwnerCore", "OwnerTraining", "Participant",
+    "RPC", "Similarity", "SiteMessages", "TestScheduling", "TestSupport"]),
   .testTarget(name: "LearnToolTests", dependencies: ["Base", "Campaigns", "DeepHash",
     "HashTraining", "LearnTool", "ModelCommands", "Terminal", "TestScheduling", "TrainingSteps",
     argumentParser]))

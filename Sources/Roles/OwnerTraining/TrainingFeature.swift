@@ -14,6 +14,7 @@ package struct TrainingFeature: OwnerFeature {
   private let owner: Owner
   private let headApproval: HeadApproval?
   private let pixelChecks: PixelCheckSource
+  private let objectedHeads: ObjectedHeads
   /// Lets one question about a pooled head run at a time, because each holds thousands of
   /// embeddings.
   private let headQuestions = AdmissionGate(
@@ -24,6 +25,7 @@ package struct TrainingFeature: OwnerFeature {
   package init(_ owner: Owner, approval: HeadApproval?) {
     self.owner = owner
     headApproval = approval
+    objectedHeads = ObjectedHeads(at: owner)
     pixelChecks = PixelCheckSource(
       site: owner.identity.site, keys: owner.keys, master: owner.master)
     owner.commits.observe { [gateChanges] commit in
@@ -49,6 +51,10 @@ package struct TrainingFeature: OwnerFeature {
     router.streaming(ImageOwnerMethods.contributeToHead) {
       try await answer($0.receiveMessage(), $0)
     }
+  }
+
+  package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {
+    status.headsWithObjectors = await objectedHeads.campaigns(context)
   }
 
   /// Returns the token or the id for each name of the question, in order.
@@ -157,9 +163,8 @@ package struct TrainingFeature: OwnerFeature {
     }
     guard question.wantsMoments else { return try await call.send(TrainingAnswer(head: report)) }
     let sums = try await compute { ParameterBytes.encode(examples.moments) }
-    try await TrainingLedger(owner: owner, context: call.context).record(
-      TrainingRecord(campaign: question.campaign, termsDigest: question.termsDigest, isHead: true),
-      names: examples.sources)
+    try await TrainingLedger(owner: owner, context: call.context)
+      .record(TrainingRecord(of: question), names: examples.sources)
     // An erasure that has come before the record does not name this head.
     guard try await !isAnyErased(examples.sources, call.context) else {
       report.obstacle = "a patient was erased meanwhile; try again"

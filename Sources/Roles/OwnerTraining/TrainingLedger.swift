@@ -18,6 +18,7 @@ struct TrainingLedger {
   func record(_ request: TrainingRecord, names: [[UInt8]]?) async throws {
     var value = request
     value.pictures = nil
+    value.target = value.target.shortened(toBytes: 200)
     let isName = value.campaign.utf8.count <= 63 && value.campaign.allSatisfy { $0 != " " }
     let learner =
       (value.isHead ? "the pooled head" : "the models") + " of the campaign \(value.campaign)"
@@ -45,5 +46,13 @@ struct TrainingLedger {
         try await committer.commit(draft)
       }
     }
+  }
+}
+
+extension TrainingRecord {
+  /// Describes the pooled head that a question is about.
+  init(of question: HeadQuestion) {
+    self.init(campaign: question.campaign, termsDigest: question.termsDigest, isHead: true)
+    target = "\(question.label) \(question.kind)"
   }
 }

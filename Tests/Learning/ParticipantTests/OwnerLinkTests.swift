@@ -4,6 +4,7 @@ import DaemonSupport
 import ImageOwner
 import ImageTestSupport
 import Messages
+import OwnerCore
 import OwnerTraining
 import RPC
 import Similarity
@@ -20,6 +21,7 @@ struct SiteOwner {
   let network: TestNetwork
   let server: Server
   let client: Channel
+  let core: Owner
 
   init(approval: HeadApproval? = nil) throws {
     network = try TestNetwork()
@@ -31,6 +33,7 @@ struct SiteOwner {
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
       takesSynthetic: true, headApproval: approval, logger: network.log.logger)
+    core = owner.core
     (server, client) = try network.serve(
       .imageOwner, "mo-1", interceptors: owner.interceptors, owner.register)
   }

@@ -3,12 +3,14 @@ import Campaigns
 import ImageTestSupport
 import LearningMessages
 import Messages
+import OwnerCore
 import RPC
 import SiteMessages
 import TestScheduling
 import TestSupport
 import Testing
 
+@testable import OwnerTraining
 @testable import Participant
 
 /// An erasure names the campaigns that have learned from its files.
@@ -64,6 +66,36 @@ import Testing
       let found = try await learners(of: store(1, at: site.owner).id, at: site.owner)
       #expect(found == [name(of: site) + ", perhaps: its pictures were not recorded"])
     }
+  }
+
+  @Test func statusNamesAHeadThatHasLearnedFromAnObjectorUntilItIsPooledAgain() async throws {
+    let site = try SiteOwner()
+    let call = try await site.client.open(ImageOwnerMethods.store, SiteOwner.options)
+    let file = TestImages.png(1)
+    let labels = [Label(key: "patient", value: "P-4711")]
+    try await call.send(
+      StoreHeader(fileName: "a.png", fileBytes: UInt64(file.count), labels: labels))
+    try await call.send(bulk: file)
+    try await call.finishSending()
+    let study = try await call.receiveOnly().studyID
+    func pool(_ campaign: String, _ label: String, from name: [UInt8]) async throws {
+      var question = HeadQuestion(label: label)
+      question.campaign = campaign
+      try await TrainingLedger(owner: site.core, context: .background())
+        .record(TrainingRecord(of: question), names: [name])
+    }
+    func named() async throws -> [String] {
+      try await site.client.unary(ImageOwnerMethods.ownerStatus, .init(), SiteOwner.options)
+        .headsWithObjectors
+    }
+    try await pool("cells-1", "cell", from: study)
+    #expect(try await named() == [])
+    try await site.withhold("P-4711")
+    try await pool("organs-1", "organ", from: [1])
+    #expect(try await named() == ["cells-1"])
+    try await pool("cells-2", "cell", from: [1])
+    #expect(try await named() == [])
+    await site.stop()
   }
 
   @Test(arguments: ["t\n  the models of nobody", "a b", String(repeating: "t", count: 64)])

@@ -14,13 +14,20 @@ extension Role {
 extension NodeStatusReply {
   var searchLines: [String] {
     recodingLines + encoderLines + attributeLines + sentenceLines
-      + doubtLines + (pixels.map { [$0.line(of: node)] } ?? [])
+      + doubtLines + objectorLines + (pixels.map { [$0.line(of: node)] } ?? [])
   }
 
   private var doubtLines: [String] {
     guard studiesInDoubt > 0 else { return [] }
     let count = studiesInDoubt == 1 ? "1 study is" : "\(studiesInDoubt) studies are"
     return ["doubts of \(node): \(count) in doubt; decide with 'sfmedir patient show'"]
+  }
+
+  private var objectorLines: [String] {
+    headsWithObjectors.map { campaign in
+      "pooled head of the campaign \(printable(campaign)): has learned from a patient who has"
+        + " objected since; pool it again"
+    }
   }
 
   private var sentenceLines: [String] {
@@ -97,6 +104,9 @@ extension NodeStatusReply {
     line["jobs"] = jobsJSON
     pixels?.add(to: &line)
     if role == Role.imageOwner.rawValue { line["studies_in_doubt"] = JSONValue(studiesInDoubt) }
+    if role == Role.imageOwner.rawValue {
+      line["heads_with_objectors"] = .array(headsWithObjectors.map { .string($0) })
+    }
     if let findings { line["findings"] = .object(findings.cardsJSON) }
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }

@@ -32,8 +32,8 @@ struct StatusCommand: ClusterCommand {
       files_to_recode, files_to_embed and heads (key, classes, pictures, \
       precision, precision_without, obstacle, campaign, by_descriptors), for users findings \
       (cards, learning and obstacle, as in 'sfmedir findings'), for owners text_detector, \
-      pixel_limitation, series_to_check, series_check_failed, synthetic_pictures and \
-      studies_in_doubt, \
+      pixel_limitation, series_to_check, series_check_failed, synthetic_pictures, \
+      heads_with_objectors and studies_in_doubt, \
       and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
       a line {"type":"alarm"} for each open alarm, and {"type":"acknowledged"} for each closed one \
