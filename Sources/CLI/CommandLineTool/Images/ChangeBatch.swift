@@ -72,7 +72,8 @@ struct ChangeBatch {
     let counts = outcome.counts ?? SubjectCounts()
     line["files"] = JSONValue(counts.files)
     if !outcome.remark.isEmpty {
-      partial += 1
+      // The remark of a removal names the sets that keep its files, and is no failure.
+      if done != Self.remove.done { partial += 1 }
       line["remark"] = .string(outcome.remark)
       output.remark(printable("\(named.text): \(outcome.remark)"))
     }

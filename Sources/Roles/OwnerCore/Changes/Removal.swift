@@ -4,6 +4,7 @@ import ImagePipeline
 import Messages
 import RPC
 import SiteMessages
+import SiteRules
 
 /// Removes and restores files. A patient, a study or a series stands for its present files.
 package struct Removal {
@@ -38,11 +39,14 @@ package struct Removal {
       resolutions = try await PersonCheck(draft: draft, purpose: .destruction)
         .confirm(refusingHeld(resolutions), of: request.targets)
     }
+    let kept = restores ? [:] : try await sets(keeping: resolutions)
     let outcomes = resolutions.map { resolution in
       TargetOutcome(resolution) { subjects, outcome in
         let files = try restores ? restore(subjects, &outcome) : remove(subjects)
         reached += files.map(\.file.fileID)
         outcome.counts = SubjectCounts(of: files)
+        let sets = Set(files.flatMap { kept[$0.file.fileID] ?? [] }).sorted()
+        if !sets.isEmpty { outcome.remark = Self.remark(onSets: sets) }
         // A retry after a lost answer finds the changes of its own command, and reports them too.
         outcome.changed = !files.isEmpty || subjects.contains(where: isDone)
       }
@@ -50,6 +54,40 @@ package struct Removal {
     let targets = restores ? [] : resolutions.flatMap { (try? $0.get()) ?? [] }
     try await TombstoneLedger(draft).record(of: targets)
     return outcomes
+  }
+
+  /// Returns the names of the data sets that keep each file of the targets, by the file's id.
+  private func sets(keeping resolutions: [TargetResolver.Resolution]) async throws
+    -> [[UInt8]: [String]]
+  {
+    let subjects = resolutions.flatMap { (try? $0.get()) ?? [] }
+    let series = Set(subjects.flatMap(draft.found.objects(of:)).map(\.lineage.series.bytes))
+    var cases: [SealedRow] = []
+    for part in Array(series).parts(of: RowLimits.targets) {
+      let request = ReadRowsRequest(selection: .datasets(DatasetRowSelection(subjects: part)))
+      cases += try await draft.owner.rows.read(request, draft.context).rows
+    }
+    if cases.isEmpty { return [:] }
+    var names: [[UInt8]: String] = [:]
+    try await draft.owner.forEach(Dataset.self, draft.context) { set in
+      if set.version > 0, set.deletedAtMilliseconds == 0 { names[set.id] = set.reference }
+    }
+    var sets: [[UInt8]: [String]] = [:]
+    for row in cases {
+      guard let name = names[DatasetRows.set(of: row.id)] else { continue }
+      for file in DatasetRows.files(in: row.facts?.keptFiles ?? []) {
+        sets[file.bytes, default: []].append(name)
+      }
+    }
+    return sets
+  }
+
+  private static func remark(onSets names: [String]) -> String {
+    let more = names.count > 8 ? " and \(names.count - 8) more" : ""
+    let listed = names.prefix(8).joined(separator: ", ") + more
+    let who = names.count == 1 ? "set \(listed) still gives" : "sets \(listed) still give"
+    return "the data \(who) out removed files; 'sfmedir admin review ID --block' takes them from"
+      + " researchers, and an erasure from all"
   }
 
   /// Refuses each target that has a held file, so that the others go on.
