@@ -328,7 +328,7 @@ class Archive:
         `attrs["encoders"]` has each id's encoder. Vectors of different ones cannot be compared.
         """
         vectors = _duplicates.embeddings(self._features(cases), slices)
-        cause = "it waits for the encoder, the archive has none, or no search finds this series"
+        cause = "it waits for an encoder, text is painted out, or no search finds this series"
         _warn("rows have no embedding", dict.fromkeys(vectors.index[vectors[0].isna()], cause))
         return vectors
 

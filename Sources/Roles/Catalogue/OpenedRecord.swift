@@ -27,6 +27,11 @@ package struct OpenedRecord {
     let isLeftOut = keys.opensOnlyPseudonymised && view?.isLeftOut != false
     leftOutFiles = isLeftOut ? max(0, min(Int(record.fileCount), ObjectLimits.files) - absent) : nil
   }
+
+  /// Whether searches may compare the pictures of the file with this number.
+  package func compares(file number: UInt32) -> Bool {
+    view?.visiblePictures.contains { $0.file == number } == true
+  }
 }
 
 /// What an index needs to report a replay, in which masters send a row in an older version than

@@ -40,7 +40,7 @@ struct RegionRanking: Sendable {
     let findings = zip(series, try await parent.view.index.findings(inSeries: series.map(\.series)))
       .flatMap { match, findings in findings.map { (match: match, finding: $0) } }
       .prefix(RegionQuery.candidates)
-    let cells = try await cells(of: comparesLooks ? Set(findings.map { Place($0.finding) }) : [])
+    let cells = try await cells(of: comparesLooks ? places(of: findings.map(\.finding)) : [])
     let sorted = try await compute {
       let distances = findings.map { _, finding in
         region.distance(to: .init(finding.box), of: finding.file.size, in: cells[Place(finding)])
@@ -54,6 +54,18 @@ struct RegionRanking: Sendable {
       candidate.part = finding.label
       return candidate
     }
+  }
+
+  /// Returns the places of those findings whose looks may be compared. A researcher's index has no
+  /// picture of a painted file.
+  private func places(of findings: [MarkedFinding]) async throws -> Set<Place> {
+    guard parent.view.access.isPseudonymised else { return Set(findings.map { Place($0) }) }
+    var places: Set<Place> = []
+    for finding in findings {
+      let known = try await parent.view.index.pictures(of: finding.file.object)
+      if known.contains(where: { $0.file == finding.file.number }) { places.insert(Place(finding)) }
+    }
+    return places
   }
 
   private func parts(_ count: Int, in search: Search) async throws -> [Candidate] {

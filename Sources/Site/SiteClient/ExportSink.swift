@@ -129,12 +129,17 @@ extension Export {
       var file = files[index].file
       // Without its metadata, the manifest cannot state the digest that an import needs.
       var problem = file.metadata == nil ? file.problem : ""
+      // A list has no digest of a file that may be painted.
+      if case .written(let header) = outcome,
+        header.isPainted || file.metadata?.fileDigest.isEmpty == true
+      {
+        file.metadata?.fileDigest = header.metadata?.fileDigest ?? []
+      }
       switch outcome {
       case .missing(let why):
         problem = why
         tables.omissions.add(failed: file)
       case .written(let header) where header.isPainted:
-        file.metadata?.fileDigest = header.metadata?.fileDigest ?? []
         tables.omissions.add(painted: file, at: placed[index].path)
       case .written(let header) where header.metadata?.damage.isEmpty == false:
         tables.damaged.append(file.fileID)

@@ -187,6 +187,50 @@ import UserTestSupport
     await fixture.stop()
   }
 
+  /// Returns the files of which a person gets features, or which a search finds.
+  private func described(to site: Site) async throws -> Set<[UInt8]> {
+    var ids: Set<[UInt8]> = []
+    let listed = try await site.list(ListSeriesRequest(withFeatures: true)).series
+    ids.formUnion(listed.flatMap(\.features).map(\.fileID))
+    let query = slice(1, patient: 9)
+    for byCode in [false, true] {
+      var header = QueryImagesHeader(count: 10, fileBytes: UInt64(query.count))
+      header.byCode = byCode
+      try await site.search(header, query: Bulk(bytes: query)) { result, _ in
+        ids.insert(result.fileID)
+      }
+    }
+    return ids
+  }
+
+  @Test func aResearcherGetsNothingThatIsComputedFromPaintedPixels() async throws {
+    let plain = try await store([slice(1, patient: 1)])
+    let named = try await store([slice(2, patient: 2)])
+    for object in [plain, named] { try await record(object, [FileFinding()]) }
+    let rita = try person(.researcher)
+    let both = Set([plain, named].map { $0.fileIDs[0].bytes })
+    #expect(try await described(to: rita) == both)
+    try await record(named, [FileFinding(painted: [Self.box])])
+    #expect(try await described(to: rita) == [plain.fileIDs[0].bytes])
+    #expect(try await described(to: person(.reader)) == both)
+    let listed = try await rita.list(ListSeriesRequest(withFiles: true)).files
+    let digested = listed.filter { $0.metadata?.fileDigest.isEmpty == false }
+    #expect(listed.count == 2 && digested.map(\.fileID) == [plain.fileIDs[0].bytes])
+    await fixture.stop()
+  }
+
+  @Test func theRowOfALargeSeriesSaysWhichFilesLeaveUnchanged() {
+    let ids = (UInt8(0)..<100).map { FileID(marking: sha256([$0])) }
+    var files = ids.map { FileFinding(fileID: $0.bytes) }
+    files[0].painted = [Self.box]
+    var row = CheckedPixels(SeriesCheck(), files: files).rows.check
+    let tokens = row.marks + [SeriesCheck.noticed]
+    #expect(row.unaltered(among: ids, in: "", tokens: tokens).isEmpty, "a row of format 2")
+    row.folding = SeriesCheck.presentFolding
+    #expect(row.unaltered(among: ids, in: "", tokens: tokens) == Array(ids[1...]))
+    #expect(row.unaltered(among: ids, in: "", tokens: []).isEmpty, "a file is unchecked")
+  }
+
   @Test func theSummaryPictureHidesUncheckedCasesAndPaintsText() async throws {
     let unchecked = try await store([scan(2, patient: 2)])
     let named = try await store([scan(3, patient: 3)])

@@ -28,6 +28,12 @@ package struct CaseFile: Sendable {
   package var site: String { view.record.site }
   package var lineage: Lineage { view.lineage }
   package var entryOfPatient: FileEntry { view.entryOfPatient }
-  package var metadata: FileMetadata { painted ?? description.metadata }
+  package var metadata: FileMetadata {
+    if let painted { return painted }
+    var stored = description.metadata
+    // The digest of the unpainted file would confirm a guess of what is painted out.
+    if !permit.boxes.isEmpty { stored.fileDigest = [] }
+    return stored
+  }
   package var isPainted: Bool { painted != nil }
 }

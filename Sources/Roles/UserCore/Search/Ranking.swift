@@ -92,9 +92,12 @@ extension Ranking.Candidate {
         frame: picture.frame, distance: Int(result.distance))
       return
     }
-    let object = OpenedRecord(record, id: id, keys: keys).object
+    let opened = OpenedRecord(record, id: id, keys: keys)
+    let object = opened.object
     let named = record.pictures.filter { object.namedFile($0.file) != nil }
     guard let nearest = named.nearest(to: codes) else { return nil }
+    // The distance is that of the nearest picture, so no other one can stand in for it.
+    if keys.opensOnlyPseudonymised, !opened.compares(file: nearest.file) { return nil }
     self.init(file: object.file(nearest.file), frame: nearest.frame, distance: Int(result.distance))
   }
 }

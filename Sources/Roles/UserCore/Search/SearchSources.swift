@@ -46,7 +46,9 @@ extension CaseAccess {
   package func candidates(_ count: Int, nearestTo codes: [MaskedCode], idsOnlyFromFiles: UInt32)
     async throws -> [Ranking.Candidate]
   {
-    let records = try await nearestByCode(codes, count, idsOnlyFromFiles: idsOnlyFromFiles)
+    // Only its rows say whether a picture is painted.
+    let records = try await nearestByCode(
+      codes, count, idsOnlyFromFiles: isPseudonymised ? 0 : idsOnlyFromFiles)
     let ring = await store.keys.ring(opening: records.compactMap(\.record))
     let toOpen = records.count { $0.record?.rows.isEmpty == false }
     return try await compute(sizeBytes: toOpen << 12) {

@@ -62,6 +62,18 @@ extension JoinedRows {
     return (try? Gate.decide(known, for: .research).get()) != nil
   }
 
+  /// Returns the numbers of the record's files that are not known to leave unchanged.
+  func altered(in record: ObjectRecord, _ files: FileMetadata?) -> Set<UInt32> {
+    guard needsPixelChecks(for: files) else { return [] }
+    let name = RowName.check(lineage.series)
+    let tokens = record.rows.first { $0.name == name }?.facts?.tokens ?? []
+    let ids = record.files.compactMap { FileID($0.fileID) }
+    let plain = check?.unaltered(among: ids, in: seriesCollection, tokens: tokens) ?? []
+    let names = Set(plain.map(\.bytes))
+    let others = record.files.filter { names.contains($0.fileID) }.map(\.number)
+    return Set(record.files.map(\.number) + record.pictures.map(\.file)).subtracting(others)
+  }
+
   /// Whether lists for researchers omit the files, because no pixels of their series can leave. The
   /// gate decides about each file again when it is read.
   func holdsPixels(of files: FileMetadata?) -> Bool {

@@ -26,6 +26,9 @@ public final class CaseView: Sendable {
   /// erased. If the object was opened for a researcher who may not get it, the set has all its
   /// files.
   public let hidden: Set<UInt32>
+  /// The numbers of the files of which a researcher does not get all pixels. Nothing that was
+  /// computed from their pixels is given out, because it would confirm a guess of what is painted.
+  private let altered: Set<UInt32>
   let joined: JoinedRows
   private let isPseudonymisedView: Bool
   /// Whether the keys open only pseudonymised files, and the object has none that qualify. Its
@@ -50,6 +53,9 @@ public final class CaseView: Sendable {
     self.isLeftOut = isLeftOut
     isHeld = ring.opensOnlyPseudonymised && !isLeftOut && joined.holdsPixels(of: summary.common)
     if isLeftOut { summary.common = FileMetadata() }
+    let altered = ring.opensOnlyPseudonymised ? joined.altered(in: record, summary.common) : []
+    if !altered.isEmpty { summary.common?.fileDigest = [] }
+    self.altered = altered
     self.summary = summary
     self.record = record
     self.id = id
@@ -125,8 +131,11 @@ public final class CaseView: Sendable {
 
   public var visibleFiles: Int { Int(record.fileCount) - hidden.count }
 
+  /// The pictures that searches may compare. Researchers get none of a file that is painted or held
+  /// back.
   public var visiblePictures: [SearchablePicture] {
-    hidden.isEmpty ? record.pictures : record.pictures.filter { !hidden.contains($0.file) }
+    if hidden.isEmpty, altered.isEmpty { return record.pictures }
+    return record.pictures.filter { !hidden.contains($0.file) && !altered.contains($0.file) }
   }
 
   /// Returns the cipher for what searches compare of the object's pictures: their descriptors,
@@ -257,6 +266,7 @@ public final class CaseView: Sendable {
       entry.problem = "\(error)"
       entry.isUnreadable = error == .objectUnreadable
     }
+    if altered.contains(file.number) { entry.metadata?.fileDigest = [] }
     return entry
   }
 }
