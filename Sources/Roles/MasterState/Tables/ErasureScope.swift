@@ -137,7 +137,13 @@ struct ErasureScope: StateTable {
 
   /// Whether the site has anything under this id.
   func exists(_ id: [UInt8]) throws -> Bool {
-    try !copies(ofFile: id).isEmpty
+    // An owner describes a patient without any file only if it keeps that person's statements.
+    if let patient = described[id], patient.studyIDs.isEmpty, patient.formerFiles.isEmpty,
+      patient.formerObjects.isEmpty
+    {
+      return true
+    }
+    return try !copies(ofFile: id).isEmpty
       || [RowKind.object, .series, .study].contains { try rows.hasChild($0, of: id) }
       || described[id]?.studyIDs.contains { try rows.hasChild(.series, of: $0) } == true
       || described[id]?.formerFiles.contains { try !copies(ofFile: $0).isEmpty } == true

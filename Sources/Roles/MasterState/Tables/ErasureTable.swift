@@ -103,6 +103,7 @@ package struct ErasureTable: StateTable {
       for patient in try scope.parents(of: [study]) { try note(patient, in: study, by: order) }
     }
     try erasedNames(of: order.site).add(scope.barredNames(), by: order)
+    try scope.forgetDepartedLabels()
     try scope.forgetFormerPatients()
     return try scope.formerPictures()
   }

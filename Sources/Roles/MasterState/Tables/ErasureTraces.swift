@@ -27,6 +27,30 @@ extension ErasureScope {
     for patient in order.patients { try rows.drop(RowName(.labels, patient.patientID)) }
   }
 
+  /// Deletes the former labels of the studies and series that have left an erased patient, because
+  /// they have that person's reports. Call it while the rows still show who has left.
+  func forgetDepartedLabels() throws {
+    let former = try patients.flatMap { try departures(.study, from: $0) }
+    let studies = try patients.flatMap(children(of:)) + former.map(\.id)
+    var left = try former + studies.flatMap { try departures(.series, from: $0) }
+    for study in former {
+      left += try rows.names(.series, below: study.id).map {
+        Departure(id: $0.id, leftAt: study.leftAt, version: study.version)
+      }
+    }
+    for subject in left {
+      let files = try rows.names(.labels, below: subject.id)
+      for name in [RowName(.labels, subject.id)] + files {
+        try forgetHistory(of: name, at: order.site, writtenUntil: subject.leftAt)
+      }
+      // The owner erases the statements that it keeps, but finds no deleted row.
+      for name in try rows.typedRows(below: subject.id)
+      where try rows.facts(.typed, name.id).deleted {
+        try forgetHistory(of: name, at: order.site)
+      }
+    }
+  }
+
   /// Deletes the former versions that name an erased patient or study, and so keep its rows.
   func dropRows() throws {
     if order.wholeSite { return try rows.dropAll() }
@@ -104,10 +128,14 @@ extension ErasureScope {
   {
     // A released hold stops expiry for as long as it has its history.
     guard try rowTable(of: site).facts(name.kind, name.id).effect != .hold else { return }
-    try database.query(
-      "DELETE FROM rows WHERE site = ? AND kind = ? AND id = ? AND replaced_at > 0"
-        + " AND written_at <= ?",
-      [.text(site), .number(name.kind.rawValue), .blob(name.id), .time(writtenUntil)])
+    let former =
+      "rows WHERE site = ? AND kind = ? AND id = ? AND replaced_at > 0 AND written_at <= ?"
+    let values: [DatabaseValue] = [
+      .text(site), .number(name.kind.rawValue), .blob(name.id), .time(writtenUntil),
+    ]
+    let versions = try database.all("SELECT version FROM \(former)", values) { $0.integer(0) }
+    try database.query("DELETE FROM \(former)", values)
+    for version in versions { try rowReferences(of: site).remove(name, version: version) }
     let table = rowTable(of: site)
     if try table.present(name)?.stated.deleted == true, try table.versions(of: name).count == 1 {
       try table.drop(name)
