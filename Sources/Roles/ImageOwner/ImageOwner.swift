@@ -49,7 +49,7 @@ public final class ImageOwner: Sendable {
       PixelFeature(core, detector: textDetector), ReportFeature(core), PatientFeature(core),
       ModelFeature(core), HistoryFeature(core), SenderFeature(core),
       TrainingFeature(core, approval: headApproval),
-      TransferFeature(core, importers: []),
+      TransferFeature(core, importers: [StatementImporter()]),
     ]
     jobs = core.makeQueue()
     status = NodeStatus(

@@ -18,19 +18,26 @@ struct ErasedPatients {
   /// Returns a description of each patient among the ids who has a study, or of whom only replaced
   /// copies are left.
   ///
-  /// - Parameter target: what the ids were resolved from.
-  func describe(_ ids: [[UInt8]], of target: SubjectTarget? = nil) async throws -> [ErasedPatient] {
+  /// - Parameters:
+  ///   - target: what the ids were resolved from.
+  ///   - kept: the aliases of the patients of whom statements are left.
+  func describe(
+    _ ids: [[UInt8]], of target: SubjectTarget? = nil, kept: [[UInt8]: [PatientAlias]] = [:]
+  ) async throws -> [ErasedPatient] {
     let patients = ids.filter { Subject($0)?.level == .patient }
     try await draft.load(patients, .objects)
     var described: [ErasedPatient] = []
     for id in patients {
       let objects = draft.found.objects(named: id).filter { $0.lineage.patient.bytes == id }
       let register = PatientRegister(draft)
-      let aliases =
+      var aliases =
         try objects.isEmpty
         ? aliases(ofForgotten: id, target)
         : register[objects[0].lineage.patient]?.confirmed
           ?? register.statements(in: objects).map(\.alias)
+      if aliases.isEmpty, PatientID(id).flatMap({ register[$0]?.confirmed.first }) == nil {
+        aliases = kept[id] ?? []
+      }
       guard !objects.isEmpty || !aliases.isEmpty else { continue }
       var patient = ErasedPatient(
         patientID: id, studyIDs: Set(objects.map(\.lineage.study)).sorted().map(\.bytes),
@@ -116,7 +123,49 @@ extension ErasedPatients {
         Subject(id) != nil
       else { throw RPCError(.permissionDenied, "this needs the role uploader") }
     }
-    let ids = try await TargetResolver(draft).erasedIDs(of: target)
-    return ErasureSubjects(subjectIDs: ids, erasedPatients: try await describe(ids, of: target))
+    let stored = try await TargetResolver(draft).erasedIDs(of: target)
+    let kept = try await keptPeople(of: target, stored.compactMap { Subject($0)?.patientID })
+    let ids = Set(stored).union(kept.keys).sorted { $0.lexicographicallyPrecedes($1) }
+    let described = try await describe(ids, of: target, kept: kept)
+    return ErasureSubjects(subjectIDs: ids, erasedPatients: described)
+  }
+
+  /// Returns the aliases of the target's patients who have no study, but statements that are kept
+  /// apart from another person's. Throws `SeveralPatients` if a Patient ID names several people.
+  ///
+  /// - Parameter patients: those whom the target names by their studies or replaced copies.
+  private func keptPeople(of target: SubjectTarget, _ patients: [PatientID]) async throws
+    -> [[UInt8]: [PatientAlias]]
+  {
+    let register = PatientRegister(draft)
+    try await register.load(patients)
+    let known = patients.flatMap { register[$0]?.confirmed ?? [] }
+    var ids = patients.map(\.bytes)
+    var tokens = known.map { draft.naming.tokens(of: $0).id }
+    var takesAll = false
+    if case .id(let id) = target.name, Subject(id)?.level == .patient { ids.append(id) }
+    if case .patient(let typed) = target.name, known.isEmpty {
+      tokens.append(try draft.naming.consentToken(typed: typed).bytes)
+      takesAll = true
+    }
+    func fit(_ one: [PatientAlias], _ other: [PatientAlias]) -> Bool {
+      one.contains { alias in other.contains { PatientMatch.fits($0, alias) } }
+    }
+    var people: [[UInt8]: [PatientAlias]] = [:]
+    for kept in try await draft.keptRows(under: ids + tokens) where !kept.value.aliases.isEmpty {
+      guard let id = PatientID(kept.value.patientID),
+        takesAll || ids.contains(id.bytes) || fit(kept.value.aliases, known)
+      else { continue }
+      try await register.load([id])
+      guard !register.hasStudies(id), register.survivor(of: id) == id else { continue }
+      people[id.bytes] = kept.value.aliases
+    }
+    if takesAll, let first = people.values.first, !people.values.allSatisfy({ fit($0, first) }) {
+      let listed = people.keys.map(\.hex).sorted().joined(separator: ", ")
+      throw RPCError(
+        .severalPatients,
+        "reports are kept for several people with this id: \(listed); give the id of one")
+    }
+    return people
   }
 }

@@ -51,6 +51,7 @@ struct HistoryReport {
     } else {
       reply = try await read(selection, of: subjects, into: draft)
     }
+    reply.entries += try await HeldVersions(draft: draft).entries(for: selection, of: subjects)
     try await HistoryReport(single: exchange(&reply.entries, with: [])).send(reply) {
       try await call.send($0)
     }

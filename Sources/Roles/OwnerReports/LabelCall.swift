@@ -51,6 +51,9 @@ struct LabelCall {
       let call = LabelCall(changes: changes, isPreview: isPreview, draft: draft)
       try await call.dropWaiting(&outcomes)
       try await call.letWait(&outcomes)
+      if !request.verbatim {
+        try await KeptResults(draft: draft, isPreview: isPreview).apply(changes, &outcomes)
+      }
       if isPreview { try await RowCheck(draft: draft).refuseContradictions(changes, &outcomes) }
       try await call.requireSettled(outcomes, besides: ticket)
       return outcomes

@@ -10,7 +10,7 @@ import SiteRules
 
 extension Backfill {
   /// The version of the rules by which ``reports`` examines a patient.
-  private static let reportRules: UInt32 = 1
+  private static let reportRules: UInt32 = 2
   private static let reportMark = ReportsExamined.rowType.mark(ofVersion: Int(reportRules))
 
   private static var reportsExamined: PlainRow {
@@ -21,10 +21,13 @@ extension Backfill {
 
   /// The job that removes overruled diagnoses from stored labels, and decides which ones leave. It
   /// also reads again the structured reports and PDF files of format 1, which lack the end of their
-  /// text and their predecessors.
+  /// text and their predecessors. For format 2, it takes reports from the strangers who have got
+  /// them, and keeps the former versions under a hold.
   static let reports = Backfill(
     name: "reports", level: .patient, mark: reportMark, end: reportsExamined,
     fill: { patient, draft in
+      try await MisplacedStatements(draft: draft).examine(patient)
+      try await HeldReports(draft: draft).examine(patient)
       try Overruling(draft: draft).examine(patient)
       try await DiagnosisSharing(draft: draft).examine(patient)
       for object in draft.found.objects(of: patient)

@@ -3,13 +3,19 @@ import OwnerCore
 import RPC
 import SiteMessages
 
-/// Sets labels and reports, and keeps the reports that arrive before their studies.
+/// Sets labels and reports. It keeps the reports that arrive before their studies, those whose
+/// studies go to another person, and the former ones under a legal hold.
 package struct ReportFeature: OwnerFeature {
   private let owner: Owner
 
   package init(_ owner: Owner) { self.owner = owner }
 
-  package var commitRules: [any CommitRule] { [WaitingReportRule()] }
+  package var commitRules: [any CommitRule] {
+    [WaitingReportRule(), UndoneStatementRule(), HeldReportRule()]
+  }
+
+  package var carriers: [any AttachmentCarrier] { [StatementCarrier()] }
+  package var doubtHandlers: [any DoubtHandler] { [StatementDoubts()] }
 
   package func register(on router: inout Router) {
     router.unary(ImageOwnerMethods.setLabels) {
@@ -28,8 +34,12 @@ package struct ReportFeature: OwnerFeature {
 
   package func addJobs(to queue: JobQueue) {
     queue.add(WaitingReports(owner: owner).job())
+    queue.add(KeptSweep(owner: owner).job())
     queue.add(Backfill.reports.job(at: owner))
   }
 
-  package func purge() async throws { try await WaitingReports(owner: owner).settleAll() }
+  package func purge() async throws {
+    try await WaitingReports(owner: owner).settleAll()
+    try await KeptSweep(owner: owner).run()
+  }
 }

@@ -75,7 +75,7 @@ public struct RowType: Sendable {
     SeriesCheck.rowType, FindingsPage.rowType,
     FormsRenewed.rowType, ListsFollowed.rowType,
     TrainingRecord.rowType,
-    ReportPart.rowType, ReportsExamined.rowType, WaitingPart.rowType,
+    ReportPart.rowType, ReportsExamined.rowType, WaitingPart.rowType, KeptStatements.rowType,
     OpenImport.rowType, ImportLease.rowType,
     LegalHold.rowType, RetentionRule.rowType, DateAnchor.rowType,
     Dataset.rowType, DatasetCase.rowType,

@@ -145,7 +145,7 @@ import Testing
   @Test func aCorrectedPatientIDMovesTheStudyWithItsIDsAndLabels() async throws {
     let wrong = try await fixture.store(all: [slice(1).file(), slice(2).file()])[0]
     try await fixture.label(.id(wrong.patientID), ["smoker": "yes"])
-    try await fixture.label(.id(wrong.seriesID), ["diagnosis": "C71"])
+    try await fixture.label(.id(wrong.seriesID), ["diagnosis": "C71", "contrast": "yes"])
     #expect(await fixture.refusal(slice(3, [.patientID: "2"]).file())?.reason == .severalPatients)
     let right = try await fixture.store(slice(1, [.patientID: "2"]))
     #expect(right.studyID == wrong.studyID && right.seriesID == wrong.seriesID)
@@ -153,7 +153,7 @@ import Testing
     try await fixture.store(slice(3, [.patientID: "2"]))
     #expect(try await fixture.listed(.patient("2")).count == 3)
     #expect(try await fixture.listed(.patient("P-4711")).isEmpty)
-    #expect(try await Set(fixture.labels()) == ["diagnosis=C71"])
+    #expect(try await Set(fixture.labels()) == ["contrast=yes"])
   }
 
   @Test func aCopyThatCannotBeReadNowIsNotReplaced() async throws {

@@ -15,7 +15,8 @@ package struct Labelling {
   let isVerbatim: Bool
   /// The id of the running command, if it may remove what its labels overrule.
   let command: CommandID?
-  /// Whether the draft will be discarded. Its outcomes then say which labels would go.
+  /// Whether the draft will be discarded. Its outcomes then say which labels would go, unless
+  /// their patient is withheld.
   let isPreview: Bool
 
   /// The label keys that assign a file to a patient or a study if the file itself names none.
@@ -127,6 +128,8 @@ package struct Labelling {
     let names = [RowName.labels(subject), .labels(.series(series))]
     let before = names.map { draft[$0].content.labels }
     let states = changes.contains { $0.isReport || Label.statementKeys.contains($0.key) }
+    // The study may go to another person meanwhile, who must not get the statement.
+    if states, subject.level != .patient { draft.depend(on: .study(object.lineage.study)) }
     let narrower = states && !isVerbatim ? overruling.holders(below: subject) : []
     var overruled: [Subject] = []
     try draft.atomically(touching: names + narrower.map { .labels($0.subject) }) {
@@ -140,7 +143,9 @@ package struct Labelling {
     }
     let after = names.map { draft[$0].content.labels }
     if after != before || !overruled.isEmpty { outcome.changed = true }
-    if isPreview, outcome.replaced.isEmpty {
+    if isPreview, outcome.replaced.isEmpty,
+      !objects.contains(where: { draft.isWithheld($0.lineage.study) })
+    {
       let former = before + overruled.map { draft.before(.labels($0)).content.labels }
       let gone = zip(former, after + overruled.map(draft.labels)).flatMap { old, new in
         old.filter { !new.contains($0) }

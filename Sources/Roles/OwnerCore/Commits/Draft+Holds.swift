@@ -18,9 +18,15 @@ extension Draft {
     return found
   }
 
-  /// Returns the holds for which masters would refuse the order.
+  /// Returns the holds for which masters would refuse the order, or else those over the statements
+  /// that are kept for its patients.
   package func holds(against order: ErasureOrder) async throws -> [LegalHold] {
-    try await holds(LookupRequest(erasure: order))[[]] ?? []
+    if let refusing = try await holds(LookupRequest(erasure: order))[[]] { return refusing }
+    let patients = order.subjectIDs.filter { Subject($0)?.level == .patient }
+    let kept = try await keptRows(under: patients).filter { !$0.value.labels.isEmpty }
+    var seen: Set<[UInt8]> = []
+    return try await holds(under: kept.map(\.anchor.bytes)).values.joined()
+      .filter { seen.insert($0.id).inserted }
   }
 
   private func holds(_ request: LookupRequest) async throws -> [[UInt8]: [LegalHold]] {

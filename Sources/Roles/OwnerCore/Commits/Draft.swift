@@ -277,11 +277,13 @@ package final class Draft {
   /// The rows to write. They are valid in this order, also if they need several commits: parents
   /// come before their children, and a file is removed before another one takes its place.
   package var changes: [PlainRow] {
+    let early = [UnknownDiagnoses.rowType.number, KeptStatements.rowType.number]
     func rank(_ row: PlainRow) -> UInt32 {
       // Masters let no file leave a hold.
       if row.facts.effect == .hold { return 0 }
-      // The undo of an approval must find each diagnosis that has left.
-      if row.facts.type == UnknownDiagnoses.rowType.number, !row.facts.deleted {
+      // The undo of an approval must find each diagnosis that has left, and a statement must be
+      // kept before it leaves its labels.
+      if early.contains(row.facts.type), !row.facts.deleted {
         return 2 * RowKind.labels.rawValue - 1
       }
       let restores = !Set(row.facts.removed).isSuperset(of: before(row.name).facts.removed)
@@ -343,6 +345,7 @@ extension PlainRow {
   func differs(from other: PlainRow) -> Bool {
     if name.kind == .labels {
       return content.labels != other.content.labels
+        || keptReferences != other.keptReferences && labelReferences != other.labelReferences
         || content.sharedDiagnoses != other.content.sharedDiagnoses
         || content.sharedDiagnoses != nil
           && content.namesPatient != other.content.namesPatient

@@ -200,7 +200,7 @@ package enum RowField: Hashable {
     }
     switch self {
     case .label(let key):
-      return change(key) { labels(in: $0).map(\.shownValue).joined(separator: ", ").cut(to: 120) }
+      return change(key) { labels(in: $0).shownValues.cut(to: 120) }
     case .parent:
       let isNamed = before?.content.patient != after.content.patient
       return change(after.name.kind == .study ? "patient" : "study") {
@@ -239,14 +239,6 @@ extension PlainRow {
 
   fileprivate var list: CaseList? {
     content.value.isEmpty ? nil : try? CaseList(decoding: content.value)
-  }
-}
-
-extension Label {
-  fileprivate var shownValue: String {
-    if key == Label.withdrawn || edition?.status == .withdrawn { return "withdrawn" }
-    return value + (frameNumber > 0 ? " in frame \(frameNumber)" : "")
-      + (box.map { " at \($0.x),\($0.y),\($0.width),\($0.height)" } ?? "")
   }
 }
 

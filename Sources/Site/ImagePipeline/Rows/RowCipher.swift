@@ -20,6 +20,9 @@ public struct PlainRow: Sendable {
   /// The collection for which the gate has admitted the row's object, now or for the stored
   /// version. The object's keys are sealed for no other collection.
   fileprivate var permittedCollection = ""
+  /// In a row of labels: the tokens of long reports that are kept apart from its subject. A typed
+  /// row cannot refer to them, so masters would drop their texts.
+  package var keptReferences: [[UInt8]] = []
 
   /// Creates a row that has not been stored yet, with version 0.
   public init(_ name: RowName) { self.name = name }
@@ -36,12 +39,17 @@ public struct PlainRow: Sendable {
     permittedCollection = former.permittedCollection
   }
 
+  /// The tokens of all long reports that a row of labels keeps stored.
+  package var labelReferences: [[UInt8]] {
+    Set(content.labels.references + keptReferences).sorted { $0.lexicographicallyPrecedes($1) }
+  }
+
   /// Returns the next version of the row, with its present values, as written by `command` now.
   public func next(by command: Command) -> PlainRow {
     var row = self
     row.version &+= 1
     row.command = command.id
-    if name.kind == .labels { row.facts.references = content.labels.references }
+    if name.kind == .labels { row.facts.references = labelReferences }
     row.content.person = command.person
     row.content.action = command.action
     row.content.writtenAtMilliseconds = Runtime.clock.wallMilliseconds()
@@ -116,6 +124,10 @@ public struct RowCipher: Sendable {
     plain.content = text.message
     plain.objectKey = text.keys.first
     plain.permittedCollection = plain.facts.collection
+    if row.kind == .labels, !plain.facts.references.isEmpty {
+      let own = plain.content.labels.references
+      plain.keptReferences = plain.facts.references.filter { !own.contains($0) }
+    }
     return plain
   }
 

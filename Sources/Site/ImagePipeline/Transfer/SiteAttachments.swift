@@ -39,6 +39,7 @@ package struct SiteAttachments {
     try await readDecisions()
     try await readDoubts()
     try await readWaitingResults()
+    try await readKeptStatements()
     try await readDatasets()
   }
 
