@@ -15,7 +15,10 @@ protocol Daemons: Sendable {
 
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
   /// Returns what the archive has of up to 1000 studies that a PACS lists.
-  func compare(_ studies: [ListedStudy], readsContent: Bool) async throws -> [StoredStudy]
+  func compare(_ request: CompareStudiesRequest) async throws -> [StoredStudy]
+  /// Tells the owner what a PACS still has of some studies. Returns the UIDs of those that this
+  /// puts in doubt.
+  func doubtRefiled(among studies: [ListedStudy]) async throws -> [String]
   /// Returns the owner's answers for those of up to 1000 studies that an erasure keeps out.
   func barred(among studies: [ListedStudy]) async throws -> [StoreReply]
   /// Asks the owner for the keys of the spool, or which of its instances are erased.
@@ -37,7 +40,9 @@ extension Site: Daemons {
     try await client.run {
       for entry in entries {
         let content = try await blocking { try spool.open(entry) }
-        let header = StoreHeader(fileName: "\(entry.instance).dcm", fileBytes: content.sizeBytes)
+        var header = StoreHeader(fileName: "\(entry.instance).dcm", fileBytes: content.sizeBytes)
+        header.callingTitle = entry.title
+        header.isFetched = entry.isFetched
         var offset: UInt64 = 0
         try await client.send(entry, header) { limit in
           let piece = try await blocking { [offset] in

@@ -222,9 +222,13 @@ struct Session: Sendable {
           "object turned away: a UID is unusable", ["title": "\(title)", "reason": "\(refusal)"])
         return .cannotUnderstand
       }
+      if try services.arrivals.takesStoredCopy(uid, draft.content, header: header, from: title) {
+        return .success
+      }
       try services.forwarder.checkRoom(for: draft.sizeBytes, from: title)
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
-      let entry = try draft.commit(isNote ? .note : .object, title: title, instanceUID: uid)
+      var entry = try draft.commit(isNote ? .note : .object, title: title, instanceUID: uid)
+      entry.isFetched = services.arrivals.expects(uid, header: header)
       services.forwarder.add([(entry, header?.string(.seriesUID))])
       let isFetched = services.arrivals.note(
         uid, header: header, sizeBytes: entry.sizeBytes, from: title)

@@ -38,6 +38,10 @@ struct StoredCheck {
     add(ImageOwnerMethods.compareStudies) {
       CompareStudiesReply(studies: try await StudyCheck($0.draft, $1).answers())
     }
+    add(ImageOwnerMethods.doubtRefiled) { check, request in
+      DoubtRefiledReply(
+        studyUids: try await RefiledStudies.doubt(among: request.studies, at: owner, check.context))
+    }
     add(ImageOwnerMethods.getBucketLag) { check, _ in
       let state = try await owner.ask(MasterCloudMethods.clusterStatus, Empty(), check.context)
       return BucketLag(milliseconds: state.bucketLagMilliseconds)

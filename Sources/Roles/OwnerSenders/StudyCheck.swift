@@ -10,16 +10,23 @@ import SiteRules
 /// Compares studies that a PACS lists with the archive
 /// (docs/operate/mirror.md#how-studies-are-found).
 ///
-/// The answers say which values differ, but never what is stored, because a gateway asks.
+/// The answers say which values differ, but never what they are, because a gateway asks.
 struct StudyCheck {
+  /// A study or a series that is compared without a list of its instances.
+  private struct Whole {
+    let subject: Subject
+    let study: ListedStudy
+    var series = ListedSeries()
+  }
+
   private let draft: Draft
-  private let studies: [ListedStudy]
-  private let readsContent: Bool
+  private let request: CompareStudiesRequest
+
+  private var studies: [ListedStudy] { request.studies }
 
   init(_ draft: Draft, _ request: CompareStudiesRequest) {
     self.draft = draft
-    studies = request.studies
-    readsContent = request.readsContent
+    self.request = request
   }
 
   func answers() async throws -> [StoredStudy] {
@@ -29,36 +36,83 @@ struct StudyCheck {
       throw RPCError(
         .invalidArgument, "a call may name \(RowLimits.targets) studies, series and instances")
     }
-    return try await series.isEmpty ? summaries() : instances()
+    guard series.isEmpty else { return try await instances() }
+    var answers = try await wholeStudies()
+    try await addTwins(to: &answers, listing: nil)
+    return answers
+  }
+
+  private func id(of study: ListedStudy) -> StudyID { draft.naming.studyID(uid: study.studyUid) }
+
+  private func wholeStudies() async throws -> [StoredStudy] {
+    let questions = studies.map { Whole(subject: .study(id(of: $0)), study: $0) }
+    return try await summaries(of: questions).map {
+      StoredStudy(files: $0.files, isIntact: $0.isIntact, differences: $0.differences)
+    }
+  }
+
+  private func addCountedSeries(to answers: inout [StoredStudy]) async throws {
+    var places: [Int] = []
+    var questions: [Whole] = []
+    for (at, study) in studies.enumerated() {
+      for series in study.series where series.isCounted {
+        let dicom = DicomAttributes(studyUid: study.studyUid, seriesUid: series.seriesUid)
+        let subject = Subject.series(draft.naming.lineage(of: FileMetadata(dicom: dicom)).series)
+        var values = series
+        values.instanceNumbers = []
+        places.append(at)
+        questions.append(Whole(subject: subject, study: study, series: values))
+      }
+    }
+    for (at, summary) in zip(places, try await summaries(of: questions)) {
+      answers[at].countedSeries.append(summary)
+    }
   }
 
   /// Answers from the masters' records, without reading a shadow.
-  private func summaries() async throws -> [StoredStudy] {
-    let ids = studies.map { draft.naming.studyID(uid: $0.studyUid) }
-    try await draft.load(ids.map(\.bytes), .objects)
+  private func summaries(of questions: [Whole]) async throws -> [StoredSeries] {
+    try await draft.load(questions.map(\.subject.bytes), .objects)
     // An object loses its shadows or its key as a whole, so one file stands for it.
-    let samples = ids.map { id in
-      draft.found.objects(of: .study(id)).compactMap { draft.visibleFiles(of: $0).first }
+    let samples = questions.map { question in
+      draft.found.objects(of: question.subject).compactMap { draft.visibleFiles(of: $0).first }
         .compactMap { FileID($0.file.fileID) }
     }
     for part in Array(samples.joined()).parts(of: RowLimits.targets) {
       try await draft.findLost(among: part)
     }
-    var answers: [StoredStudy] = []
-    for (study, (id, files)) in zip(studies, zip(ids, samples)) {
-      var answer = StoredStudy(
-        files: UInt64(draft.found.counts(id.bytes).files),
+    var answers: [StoredSeries] = []
+    for (question, files) in zip(questions, samples) {
+      let study = question.study
+      var answer = StoredSeries(
+        seriesUid: question.series.seriesUid,
+        files: UInt64(draft.found.counts(question.subject.bytes).files),
         isIntact: draft.lost.isDisjoint(with: files))
-      for object in draft.found.objects(of: .study(id))
+      for object in draft.found.objects(of: question.subject)
       where draft[object.row].facts.removed.count < object.record.fileCount {
         let common = object.common
         if common.dicom == nil || !common.damage.isEmpty { answer.isIntact = false }
-        let values = ListedValues(of: common.dicom ?? DicomAttributes(), listed: study)
+        let values = ListedValues(
+          of: common.dicom ?? DicomAttributes(), listed: study, series: question.series)
         answer.differences |= try await addingPatient(to: values, of: object, study).rawValue
       }
       answers.append(answer)
     }
     return answers
+  }
+
+  /// Notes that the PACS has listed the stored files, and names the studies that share their
+  /// pictures.
+  ///
+  /// - Parameter files: the listed files of each study, or nil if the call names no instances.
+  private func addTwins(to answers: inout [StoredStudy], listing files: [[FileCopy]]?) async throws
+  {
+    guard draft.context.isFromGateway, !request.pacs.isEmpty else { return }
+    let objects: [[FoundObject]] = studies.indices.map { at in
+      (files?[at] ?? []).map(\.object) + draft.found.objects(of: .study(id(of: studies[at])))
+    }
+    let search = TwinSearch(draft: draft, pacs: request.pacs, isThorough: files != nil)
+    let twins = try await search.twins(of: objects, listing: Array((files ?? []).joined()))
+    for (at, uids) in twins.enumerated() { answers[at].twinUids = uids }
   }
 
   private func instances() async throws -> [StoredStudy] {
@@ -70,8 +124,10 @@ struct StudyCheck {
     var found = try await StoredCheck.states(of: questions, in: draft)[...]
     let unreadable = try await unreadable(among: found.flatMap(\.files).compactMap { $0?.copy })
     var answers: [StoredStudy] = []
+    var listed: [[FileCopy]] = []
     for study in studies {
-      var answer = StoredStudy()
+      var answer = StoredStudy(files: UInt64(draft.found.counts(id(of: study).bytes).files))
+      var files: [FileCopy] = []
       for series in study.series {
         let own = found.removeFirst()
         if own.removedLevels.contains(.study) { answer.removed = true }
@@ -81,19 +137,24 @@ struct StudyCheck {
             let values = ListedValues(of: dicom, listed: study, series: series, at: place)
             state.differences = try await addingPatient(to: values, of: copy.object, study).rawValue
             if unreadable.contains(copy.file.fileID) { state.intact = false }
+            if request.withDigests { state.fileDigest = copy.opened?.metadata.fileDigest ?? [] }
+            files.append(copy)
           }
           answer.instances.append(state)
         }
       }
       try await markRejected(in: &answer, of: study)
       answers.append(answer)
+      listed.append(files)
     }
+    try await addCountedSeries(to: &answers)
+    try await addTwins(to: &answers, listing: listed)
     return answers
   }
 
   /// Counts the instances that a stored rejection note keeps out as removed.
   private func markRejected(in answer: inout StoredStudy, of study: ListedStudy) async throws {
-    let id = draft.naming.studyID(uid: study.studyUid)
+    let id = self.id(of: study)
     guard draft.found.counts(id.bytes).files > 0 else { return }
     let absent = zip(answer.instances.indices, study.series.flatMap(\.instanceUids)).filter {
       let state = answer.instances[$0.0]
@@ -121,7 +182,7 @@ struct StudyCheck {
   private func unreadable(among copies: [FileCopy]) async throws -> Set<[UInt8]> {
     try await draft.findLost(among: copies.compactMap { FileID($0.file.fileID) })
     var unreadable = Set(draft.lost.map(\.bytes))
-    guard readsContent else { return unreadable }
+    guard request.readsContent else { return unreadable }
     let files = StoredCopies(draft)
     try await files.open(copies)
     for copy in copies {

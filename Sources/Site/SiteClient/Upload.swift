@@ -179,15 +179,21 @@ extension Site {
   }
 
   /// Compares up to 1000 studies of a PACS with the archive.
-  package func compare(_ studies: [ListedStudy], readsContent: Bool) async throws -> [StoredStudy] {
-    if readsContent, let first = studies.first {
+  package func compare(_ request: CompareStudiesRequest) async throws -> [StoredStudy] {
+    if request.readsContent, let first = request.studies.first {
       // The owner waits for masters until the deadline, so a short question finds an outage first.
-      _ = try await compare([ListedStudy(studyUid: first.studyUid)], readsContent: false)
+      _ = try await compare(CompareStudiesRequest(studies: [ListedStudy(studyUid: first.studyUid)]))
     }
-    let request = CompareStudiesRequest(studies: studies, readsContent: readsContent)
     let reply = try await call(
-      ImageOwnerMethods.compareStudies, request, seconds: readsContent ? 3000 : 60)
-    return try Self.one(for: studies, reply.studies)
+      ImageOwnerMethods.compareStudies, request, seconds: request.readsContent ? 3000 : 60)
+    return try Self.one(for: request.studies, reply.studies)
+  }
+
+  /// Tells the owner what a PACS still has of some studies. Returns the UIDs of those that this
+  /// puts in doubt.
+  package func doubtRefiled(among studies: [ListedStudy]) async throws -> [String] {
+    let request = DoubtRefiledRequest(studies: studies)
+    return try await call(ImageOwnerMethods.doubtRefiled, request, seconds: 300).studyUids
   }
 
   /// Returns the owner's answers for those of up to 1000 studies that an erasure keeps out.

@@ -128,6 +128,17 @@ public enum PatientMatch {
     return stated.allSatisfy { $0.isSpelled(like: stated[0]) }
   }
 
+  /// Whether no more than an ordinary correction lies between some aliases of the two lists.
+  public static func areOnePerson(_ one: [PatientAlias], _ other: [PatientAlias]) -> Bool {
+    one.contains { old in
+      other.contains { new in
+        fits(old, new)
+          || provesPerson(
+            from: old, to: new, of: PatientRecord(aliases: [old]), joining: nil, isSole: true)
+      }
+    }
+  }
+
   /// Whether the two lists of names have no given name in common. A placeholder that twins have
   /// shared must not connect them, so it counts only in a list without a real name.
   private static func areOfSiblings(_ one: [StatedName], _ other: [StatedName]) -> Bool {

@@ -68,7 +68,7 @@ import Testing
     web reader researcher uploader: CheckPixels
     gateway web uploader: Store
     reader admin operator: UserStatus
-    gateway: Similar CheckSpool
+    gateway: Similar CheckSpool DoubtRefiled
     gateway uploader: CheckInstances CheckBarred CompareStudies GetBucketLag
     uploader: DiscardRefused ComparePacs SendInstance
     uploader: Move ListObjections ListEntries ReadReport ListWaitingReports

@@ -65,7 +65,7 @@ import Testing
       let objects = study(1, objects: 13)
       hospital.archive(hasNumbers ? objects : objects.map { $0.with(.instanceNumber, "") })
       #expect(try await hospital.sync().map { [$0.instances, $0.fetched] } == [[13, 13]])
-      // Without numbers only a move shows the objects, and a proof moves nothing.
+      // Without numbers only a move shows the objects, and a proof moves just the listed ones.
       #expect(try await hospital.proof().bool("complete") == hasNumbers)
     }
   }
@@ -104,8 +104,8 @@ import Testing
       hospital.archive(study(1))
       _ = try await hospital.sync()
       hospital.change { $0.habits.lateGrowth = study(1, objects: 2) }
-      let proof = try await hospital.proof()
-      #expect(proof.causes == ["not_fetched"] && proof.bool("complete") == false)
+      let proof = try await hospital.proof(quick: true)
+      #expect(proof.causes == ["not_fetched"] && proof.string("verdict") == "not_complete")
       #expect(proof["listed"] == .object(["studies": 1, "series": 1, "objects": 2]))
     }
   }
@@ -119,10 +119,10 @@ import Testing
       hospital.archive(study(1))
       _ = try await hospital.sync()
       hospital.archive(study(1).map { $0.with(tag, value) })
-      #expect(try await hospital.proof().causes == ["outdated"])
+      #expect(try await hospital.proof(quick: true).causes == ["outdated"])
       #expect(try await hospital.sync().map(\.fetched) == [1])
-      let proof = try await hospital.proof()
-      #expect(proof.bool("complete") == true && proof.causes.isEmpty)
+      let proof = try await hospital.proof(quick: true)
+      #expect(proof.string("verdict") == "lists_agree" && proof.causes.isEmpty)
       #expect(proof["not_compared"]?.text.contains("a correction of pixels") == true)
     }
   }
@@ -158,7 +158,8 @@ import Testing
       hospital.archive(study(1).map { $0.with(.patientName, "Former") })
       hospital.change { $0.corrected = ["3.1.1"] }
       _ = try await hospital.sync()
-      #expect(try await hospital.proof().causes == ["dropped"])
+      #expect(try await hospital.proof(quick: true).causes == ["dropped"])
+      #expect(try await hospital.proof().causes == ["differs"])
     }
   }
 
@@ -209,7 +210,7 @@ import Testing
       hospital.archive(study(1, objects: 3))
       _ = try await hospital.sync()
       hospital.archive(study(1, objects: 3, patient: "P7"))
-      #expect(try await hospital.proof().causes == ["outdated"])
+      #expect(try await hospital.proof(quick: true).causes == ["outdated"])
       #expect(try await hospital.sync().map(\.fetched) == [3])
       #expect(try await hospital.proof().bool("complete") == true)
     }
@@ -243,7 +244,7 @@ import Testing
       let proof = try await hospital.proof()
       #expect(proof.causes == ["unreadable", "removed", "erased"])
       #expect(proof.bool("complete") == false && !proof.line.contains("\"1.2\""))
-      #expect(hospital.state.moved == ["3.1.1"])
+      #expect(Set(hospital.state.moved) == ["3.1.1"])
     }
   }
 
@@ -290,14 +291,14 @@ import Testing
 }
 
 extension Hospital {
-  func proof() async throws -> JSONObject {
-    let replies = try await replies(to: ComparePacsRequest(kind: .proof, readsContent: true))
+  func proof(quick: Bool = false) async throws -> JSONObject {
+    let replies = try await replies(to: ComparePacsRequest(kind: .proof, readsContent: !quick))
     return try #require(JSONObject(parsing: replies.flatMap(\.statement)))
   }
 }
 
 extension JSONObject {
-  fileprivate var causes: [String] {
+  var causes: [String] {
     (objects("differences") ?? []).compactMap { $0.string("cause") }
   }
 }

@@ -22,7 +22,8 @@ import Testing
   private func proof(_ hospital: Hospital, since: String = "", until: String = "") async throws
     -> JSONObject
   {
-    let request = ComparePacsRequest(kind: .proof, since: since, until: until, withoutUndated: true)
+    let request = ComparePacsRequest(
+      kind: .proof, since: since, until: until, withoutUndated: true, readsContent: true)
     return try #require(
       JSONObject(parsing: await hospital.replies(to: request).flatMap(\.statement)))
   }

@@ -12,6 +12,11 @@ struct PACSHabits {
   /// It sends no match at all if a list is too long.
   var refusesLongLists = false
   var matchesRanges = true
+  var refusesImages = false
+  /// It takes "_" and "%" in a pattern as SQL does.
+  var hasWildCardsOfSQL = false
+  /// It never answers a question for all studies.
+  var isTooSlowForAll = false
   /// It finds nothing in a range of dates with an end before this date.
   var earliestDate = ""
   /// Says whether it answers a question for studies with success and no match. The arguments are
@@ -55,7 +60,11 @@ extension Hospital {
           return !value.isEmpty && ends[0] <= value && (ends[1].isEmpty || value <= ends[1])
         }
         if tag.vr == .ui { return key.split(separator: "\\").contains(value[...]) }
-        return fnmatch(key.contains("[") ? key.replacing("[", with: "[[]") : key, value, 0) == 0
+        var pattern = key.contains("[") ? key.replacing("[", with: "[[]") : key
+        if state.habits.hasWildCardsOfSQL, key.contains("*") {
+          pattern = pattern.replacing("%", with: "*").replacing("_", with: "?")
+        }
+        return fnmatch(pattern, value, 0) == 0
       }
     }.sorted { $0.key < $1.key }.map(\.value)
   }
@@ -63,6 +72,12 @@ extension Hospital {
   func find(_ keys: DataSet, _ command: Command, _ peer: Association) async throws -> Status {
     let habits = state.habits
     let level = keys.short(.level)
+    change { $0.questions.append(keys) }
+    if level == "IMAGE", habits.refusesImages { return .cannotUnderstand }
+    if habits.isTooSlowForAll, keys.bytes == PACSStudy.keys.bytes {
+      // This throws when the gateway gives up.
+      _ = try await peer.receiveCommand()
+    }
     let tag = ["STUDY": DicomTag.studyUID, "SERIES": .seriesUID][level] ?? .instanceUID
     var found = Dictionary(grouping: matches(keys)) { $0.short(tag) }.sorted { $0.key < $1.key }
     if level == "STUDY", keys.string(.studyUID) == nil {

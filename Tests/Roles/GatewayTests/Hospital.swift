@@ -52,6 +52,18 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     var moved: [String] = []
     /// The stored instances whose bytes the owner cannot read.
     var rotten: Set<String> = []
+    /// The SHA-256 of each stored file.
+    var digests: [String: [UInt8]] = [:]
+    /// The owner fails when it has read contents so many times.
+    var readsLeft = Int.max
+    /// The keys of the instances that the gateway has stored as fetched ones.
+    var fetched: Set<String> = []
+    /// The UIDs of the studies that share pictures with a study, by its UID.
+    var twins: [String: [String]] = [:]
+    /// What the gateway has last said of each suspected study: the instances that the PACS has.
+    var remains: [String: [String]] = [:]
+    /// The identifiers of the C-FIND requests.
+    var questions: [DataSet] = []
   }
 
   let log = CapturedLog()
@@ -201,6 +213,7 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
       throw RPCError(.internalError, "poisoned")
     }
     change { $0.streams.append(entries.count) }
+    change { $0.fetched.formUnion(entries.filter(\.isFetched).map(\.instance)) }
     for entry in entries.reversed() { answered(entry, try store(spool.open(entry))) }
   }
 
@@ -217,6 +230,8 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     }
     let bytes = try file.read(at: UInt64(header.dataSetOffset), count: Int(file.sizeBytes))
     change { $0.stored[header.dataSet.string(.instanceUID)!] = bytes }
+    let digest = try file.digest()
+    change { $0.digests[header.dataSet.string(.instanceUID)!] = digest }
     let isDamaged = state.damaged.contains(header.dataSet.string(.instanceUID)!)
     return StoreReply(
       fileID: [1], metadata: FileMetadata(damage: isDamaged ? "pixels are missing" : ""))
@@ -249,7 +264,21 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     return answer
   }
 
-  func compare(_ studies: [ListedStudy], readsContent: Bool) throws -> [StoredStudy] {
+  func doubtRefiled(among studies: [ListedStudy]) -> [String] {
+    change { for one in studies { $0.remains[one.studyUid] = one.series.flatMap(\.instanceUids) } }
+    return studies.filter(\.series.isEmpty).map(\.studyUid)
+  }
+
+  func compare(_ request: CompareStudiesRequest) throws -> [StoredStudy] {
+    let studies = request.studies
+    let readsContent = request.readsContent
+    if readsContent {
+      let left = shared.withLock { state in
+        state.readsLeft -= 1
+        return state.readsLeft
+      }
+      if left < 0 { throw RPCError(.unavailable, "no master") }
+    }
     let state = state
     let files = try state.stored.mapValues {
       let set = try DataSet($0[...], transferSyntax: TransferSyntax.implicitLittleEndian)
@@ -272,6 +301,14 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
         files: UInt64(own.count), isIntact: state.damaged.isDisjoint(with: own.keys),
         differences: own.values.map { differences($0, ListedSeries(), 0) }.reduce(0, |),
         removed: state.removed.contains(study.studyUid))
+      answer.twinUids = state.twins[study.studyUid] ?? []
+      for series in study.series where series.isCounted {
+        let some = own.values.filter { $0.seriesUid == series.seriesUid }
+        answer.countedSeries.append(
+          StoredSeries(
+            seriesUid: series.seriesUid, files: UInt64(some.count), isIntact: true,
+            differences: some.map { differences($0, series, 0) }.reduce(0, |)))
+      }
       for (series, place) in study.series.flatMap({ one in
         one.instanceUids.indices.map { (one, $0) }
       }) {
@@ -280,6 +317,7 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
         one.removed = one.removed || answer.removed
         one.intact = one.intact && !(readsContent && state.rotten.contains(uid))
         one.differences = files[uid].map { differences($0, series, place) } ?? 0
+        if request.withDigests { one.fileDigest = state.digests[uid] ?? [] }
         answer.instances.append(one)
       }
       return answer

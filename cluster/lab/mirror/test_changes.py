@@ -101,6 +101,9 @@ def test_the_mirror_follows_a_merge_and_brings_back_nothing_that_was_taken_out(l
     code, [proof] = site.pacs("proof")
     assert (code, proof["objects_by_cause"]) == (0, {"erased": 2, "removed": 3})
     assert proof["listed"]["objects"] == 128 and erased not in str(proof)
+    assert (proof["verdict"], proof["compared_objects"]) == ("complete", 123)
+    code, [proof] = site.pacs("proof", "--quick")
+    assert (code, proof["verdict"], proof["complete"]) == (0, "lists_agree", False)
 
     for slave in ("scs-1", "scs-2"):
         site.cluster.dev("down", "--kill", slave)

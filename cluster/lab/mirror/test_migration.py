@@ -88,6 +88,7 @@ def test_all_studies_arrive_across_two_kills_and_the_proof_names_the_rest(lab, o
         assert statement["listed"]["studies"] == count
         assert statement["listed"]["objects"] == len(archive.files)
         assert statement["readable"]["objects"] == len(archive.files) - 3
+        assert statement["compared_objects"] == len(archive.files) - 3
         print(f"{archive.title}: {statement['listed']}; the proof took {seconds:.0f} s")
     shutil.copy(proof.with_suffix(".html"), options.out / "proof.html")
     assert not site.gateway.files_with(b"2.25.", b"^Kim")

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Cases
 import ClusterClient
 import Enrollment
 import Messages
@@ -13,9 +14,11 @@ struct PacsProofCommand: ClusterCommand {
     abstract: "Get a signed statement whether the archive has all that a PACS has, or verify one.",
     discussion: """
       Compares each study of the period object by object, and also the studies without a date. \
-      Reads each stored file, and fetches nothing. The gateway signs the counts, and each \
-      difference with its cause. --out NAME.json writes that statement, its signature \
-      NAME.json.sig, the certificates NAME.json.pem, and the page NAME.html for printing.
+      Reads each stored file, and compares it with the copy that the PACS sends. The archive takes \
+      a corrected copy; 'sfmedir admin pacs sync' fetches what is missing. After a stop, the same \
+      command continues within 7 days. The gateway signs the counts, and each difference with its \
+      cause. --out NAME.json writes that statement, its signature NAME.json.sig, the certificates \
+      NAME.json.pem, and the page NAME.html for printing.
 
       --verify needs no cluster, but an authority that you trust: that of your login, or the one \
       that --authority names.
@@ -27,16 +30,17 @@ struct PacsProofCommand: ClusterCommand {
 
       JSON: the statement as one line {"type":"proof"}, or with --verify as {"type":"verified"}. \
       Among its keys are complete, pacs, since, until, finished_at, listed, readable, differences, \
-      gaps, interruption, not_compared, authority_sha256 (docs/formats/proof.md).
+      gaps, interruption, not_compared, authority_sha256, verdict, contents_compared \
+      (docs/formats/proof.md).
 
-      Exit codes: 0 the archive is complete; 1 it is not, or a part could not be listed or \
-      compared; 65 the proof does not verify.
+      Exit codes: 0 the archive is complete, or the lists of a quick proof agree; 1 there is a \
+      difference, or a part could not be listed or compared; 65 the proof does not verify.
       """)
 
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var period: PacsPeriod
-  @Flag(help: "Read only the description of each stored file, and not its pixels.") var quick =
-    false
+  @Flag(help: "Compare only the PACS's lists, and no contents.") var quick = false
+  @Flag(help: "Begin again, although a stopped proof could continue.") var restart = false
   @Option(help: ArgumentHelp("Save the proof under this name.", valueName: "file"))
   var out: String?
   @Option(help: ArgumentHelp("Verify this saved proof instead.", valueName: "file"))
@@ -49,7 +53,8 @@ struct PacsProofCommand: ClusterCommand {
 
   func validate() throws {
     let texts = [period.since, period.until, period.from, out]
-    if verify != nil, texts.contains(where: { $0 != nil }) || quick || period.withoutUndated {
+    let hasFlag = quick || restart || period.withoutUndated
+    if verify != nil, texts.contains(where: { $0 != nil }) || hasFlag {
       throw ValidationError("--verify takes only --authority")
     }
     guard verify != nil || authority == nil else {
@@ -67,14 +72,22 @@ struct PacsProofCommand: ClusterCommand {
       let proof = try SignedProof(at: verify)
       var statement = try proof.verified(by: trustedAuthority())
       statement["type"] = "verified"
+      if statement.string("verdict") == nil, statement.bool("complete") == true {
+        output.remark("an earlier version has made this proof; its page overstates the result")
+      }
+      statement = ProofVerdict.restating(statement)
       return show(statement, "The signature is valid", output)
     }
     try OutputPaths.check(out.map(SignedProof.paths) ?? [])
     var request = try period.request(.proof)
     request.readsContent = !quick
+    request.restarts = restart
     var proof = SignedProof()
     let gateway = try await connection.remote(.gateway, output)
-    try await request.follow(at: gateway, timeout: connection.timeout, output) { proof.add($0) }
+    try await request.follow(at: gateway, timeout: connection.timeout, output) { reply in
+      proof.add(reply)
+      for study in reply.studies where study.isRefiled { output.remark(study.refiledText) }
+    }
     let statement = try proof.verified(by: nil)
     if let out { try proof.write(to: out) }
     let saved = out.map { "Saved as \($0), with the page \(SignedProof.paths(for: $0)[3])" }
@@ -109,9 +122,9 @@ struct PacsProofCommand: ClusterCommand {
     let period =
       dates.isEmpty ? "all dates" : dates.map { "\($0) \(text($1))" }.joined(separator: " ")
     let undated = statement.bool("with_undated") == true ? "with" : "without"
-    output.print(
-      printable("\(text("pacs")), \(period), \(undated) undated studies, at \(text("finished_at"))")
-    )
+    let scope = statement.bool("contents_compared") == true ? "" : ", lists only"
+    let title = "\(text("pacs"))\(scope), \(period), \(undated) undated studies"
+    output.print(printable("\(title), at \(text("finished_at"))"))
     let signer = "\(text("gateway")) of the site \(text("site")) in the cluster \(text("cluster"))"
     output.print(printable("at \(text("pacs_address")), compared by \(signer)"))
     let levels = ["studies", "series", "objects"]
@@ -121,7 +134,13 @@ struct PacsProofCommand: ClusterCommand {
       table.add([title] + levels.map { "\(counts.integer($0) ?? 0)" })
     }
     output.print(table)
-    if statement.bool("bytes_read") != true {
+    if statement.bool("contents_compared") == true {
+      let compared = Units.count(statement.integer("compared_objects") ?? 0, "object")
+      let corrected = statement.integer("corrected_objects") ?? 0
+      output.print(
+        "the contents of \(compared) equal those in the PACS"
+          + (corrected > 0 ? "; \(corrected) of them are corrected now" : ""))
+    } else if statement.bool("bytes_read") != true {
       output.print("only descriptions were read, no pixels")
     }
     if let count = statement.integer("own_answers"), count > 0 {
@@ -139,14 +158,18 @@ struct PacsProofCommand: ClusterCommand {
       output.print(printable("the comparison has ended early: \(text("interruption"))"))
     }
     if case .array(let items)? = statement["not_compared"] {
-      output.print("not compared, because the PACS's answers cannot show it:")
+      output.print("not compared:")
       for case .string(let item) in items { output.print(printable("  \(item)")) }
     }
-    let isComplete = statement.bool("complete") == true
-    output.print(
-      isComplete ? output.styled("Complete.", .green) : output.styled("Not complete.", .red))
+    let verdict = ProofVerdict(of: statement)
+    let headline = verdict.headline + "."
+    switch verdict {
+    case .complete: output.print(output.styled(headline, .green))
+    case .listsAgree: output.print(headline)
+    case .notComplete: output.print(output.styled(headline, .red))
+    }
     output.print(printable("\(ending). Authority: \(text("authority_sha256"))"))
-    return isComplete ? .success : .someFailed
+    return verdict == .notComplete ? .someFailed : .success
   }
 }
 

@@ -47,11 +47,12 @@ extension ComparePacsRequest {
   func follow(
     at gateway: Remote, timeout: Int?, _ output: Output, _ take: (ComparePacsReply) -> Void
   ) async throws {
-    let progress = ProgressLine(output, messageInterval: .seconds(60))
+    let progress = ProgressLine(output)
     defer { progress.end() }
     var request = self
     request.seconds = UInt32(max(1, (timeout ?? 3600) / 2))
     var studies = (done: 0, expected: 0)
+    var objects: UInt64 = 0
     var hasEnded = false
     while !hasEnded {
       try await gateway.stream(
@@ -61,11 +62,17 @@ extension ComparePacsRequest {
         while let reply = try await call.receiveMessage() {
           if reply.comparison != 0 { request.comparison = reply.comparison }
           hasEnded = reply.isLast
-          studies.done += reply.studies.count { !$0.studyUid.isEmpty }
+          studies.done += reply.studies.count { !$0.studyUid.isEmpty && !$0.isRefiled }
+          objects += reply.comparedObjects
+          if reply.resumedFromMilliseconds > 0 {
+            let time = Units.time(milliseconds: reply.resumedFromMilliseconds)
+            output.remark("continuing the proof that began at \(time); --restart begins again")
+          }
           studies.expected = Swift.max(studies.expected, Int(reply.expectedStudies), studies.done)
           if reply.studies.contains(where: \.isNotable) { progress.end() }
           take(reply)
-          progress.show("\(studies.done) of \(studies.expected) studies compared")
+          let contents = objects > 0 ? ", the contents of \(Units.count(objects, "object"))" : ""
+          progress.show("\(studies.done) of \(studies.expected) studies compared\(contents)")
         }
       }
     }
@@ -73,7 +80,15 @@ extension ComparePacsRequest {
 }
 
 extension ComparedStudy {
-  fileprivate var isNotable: Bool { missing + erased + removed > 0 || !problem.isEmpty }
+  fileprivate var isNotable: Bool {
+    missing + erased + removed > 0 || !problem.isEmpty || isRefiled
+  }
+
+  /// The line about a study that the comparison has put in doubt.
+  var refiledText: String {
+    "\(printable(studyUid)): in doubt, because the PACS has its pictures under another person now;"
+      + " see 'sfmedir patient show'"
+  }
 }
 
 struct PacsSyncCommand: ClusterCommand {
@@ -84,15 +99,17 @@ struct PacsSyncCommand: ClusterCommand {
       Compares each study of the period object by object, and also the studies without a date. \
       Fetches what is missing or corrected, and waits until it is stored. Files that were removed \
       or erased here are counted, and stay out. So do further instances of a removed study or \
-      series. Nothing is ever deleted.
+      series. Nothing is ever deleted. A study that the PACS has refiled for another person is put \
+      in doubt.
 
       EXAMPLE
         sfmedir admin pacs sync --since 2026-03-01
 
       JSON: a line {"type":"study"} for each study that differs with study_uid, study_date, \
       in_pacs, missing, fetched, erased, removed, problem, and with --compare not_in_pacs (file \
-      ids). A list that the PACS has cut has no study_uid. Then one {"type":"summary"} with \
-      complete, in_pacs, missing, fetched, erased, removed, and with --compare not_in_pacs.
+      ids). A list that the PACS has cut has no study_uid. A line {"type":"refiled"} with \
+      study_uid for each study that is put in doubt. Then one {"type":"summary"} with complete, \
+      in_pacs, missing, fetched, erased, removed, and with --compare not_in_pacs.
 
       Exit codes: 0 nothing is missing; 1 differences remain, or a part could not be listed.
       """)
@@ -114,7 +131,11 @@ struct PacsSyncCommand: ClusterCommand {
     var isComplete = true
     try await request.follow(at: gateway, timeout: connection.timeout, output) { reply in
       for uid in reply.instanceUids { unseen[uid] = nil }
-      for study in reply.studies {
+      for study in reply.studies where study.isRefiled {
+        output.emit(["type": "refiled", "study_uid": .string(study.studyUid)])
+        output.print(study.refiledText)
+      }
+      for study in reply.studies where !study.isRefiled {
         for count in [\ComparedStudy.instances, \.missing, \.fetched, \.erased, \.removed] {
           total[keyPath: count] += study[keyPath: count]
         }

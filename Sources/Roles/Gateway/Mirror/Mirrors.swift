@@ -96,10 +96,11 @@ final class Mirrors: Sendable {
     guard [.fetch, .list, .proof].contains(request.kind) else {
       throw RPCError(.invalidArgument, "the kind of the comparison is unknown")
     }
-    if request.kind == .fetch,
+    if request.kind == .fetch || request.comparesContents,
       let refusal = await services.rights(of: remote.peer.title).storeRefusal
     {
-      throw RPCError(.pacsFailed, refusal)
+      let advice = request.kind == .proof ? "; without its files, only --quick is possible" : ""
+      throw RPCError(.pacsFailed, refusal + advice)
     }
     let proof =
       request.kind == .proof

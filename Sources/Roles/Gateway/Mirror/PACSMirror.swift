@@ -364,7 +364,7 @@ final class PACSMirror: Sendable {
       known[study.day]?.isComplete == true
         || faulty[study.day]?.contains(study.uid.hashValue) == false
     }
-    try await comparison.compare(listing.studies) {
+    let suspicions = try await comparison.compare(listing.studies) {
       trustsCount($0) && isSound($0)
     } report: { outcomes in
       if days.map({ $0.upperBound < recent.lowerBound }) != false {
@@ -376,6 +376,7 @@ final class PACSMirror: Sendable {
       copied += UInt64(new)
       if new > 0 { measure(studies: new, bytes: last.bytes - before.bytes, since: before.time) }
     }
+    _ = try await comparison.doubtRefiled(suspicions)
     let hasChanged = state.withLock { state in
       for day in faulty.keys where days.map({ day.map($0.contains) == true }) ?? (day == nil) {
         state.faulty[day] = nil

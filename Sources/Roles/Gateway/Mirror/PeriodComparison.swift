@@ -29,10 +29,12 @@ struct PeriodComparison: Sendable {
     days = first...last
   }
 
-  func run(_ send: Send) async throws {
+  func run(_ send: @escaping Send) async throws {
     var proof = proof
     do {
-      let (habits, time) = try await compare(send) { outcomes, gaps in
+      let journal = try await openJournal(send)
+      if let journal { proof?.beganAt = journal.beganAt }
+      let (habits, time) = try await compare(journal, send) { outcomes, gaps in
         proof?.add(outcomes, gaps)
         let lists = gaps.map {
           ComparedStudy(
@@ -52,6 +54,7 @@ struct PeriodComparison: Sendable {
       proof?.listLimit = habits.limit
       proof?.sweptKeys = habits.sweptKeys
       proof?.listedAgainAt = time
+      try await journal?.remove()
     } catch {
       let cause = remote.describe(error)
       guard proof != nil, !Task.isCancelled else { throw cause }
@@ -62,15 +65,30 @@ struct PeriodComparison: Sendable {
     await remote.context.record("signed proof", proof.summary)
   }
 
+  /// Returns the progress of a proof that compares contents, or nil for other comparisons.
+  private func openJournal(_ send: @escaping Send) async throws -> ProofJournal? {
+    guard request.comparesContents else { return nil }
+    let journal = try await blocking { [request, remote] in
+      try ProofJournal(for: request, remote) { count in
+        try await send(ComparePacsReply(comparedObjects: UInt64(count)))
+      }
+    }
+    if journal.isResumed {
+      try await send(ComparePacsReply(resumedFromMilliseconds: journal.beganAt.milliseconds))
+    }
+    return journal
+  }
+
   /// Returns how the PACS cuts its lists, and a time after which all was listed.
   private func compare(
-    _ send: Send, _ report: ([StudyOutcome], [ListingGap]) async throws -> Void
+    _ journal: ProofJournal?, _ send: Send,
+    _ report: ([StudyOutcome], [ListingGap]) async throws -> Void
   ) async throws -> (habits: ListingHabits, listedAgainAt: Timestamp) {
     var comparison = Comparison(remote)
     comparison.fetches = request.kind == .fetch
     comparison.trustsMemory = request.kind != .fetch
     comparison.returnsUIDs = request.kind == .list
-    comparison.readsContent = request.readsContent
+    comparison.journal = journal
     try await comparison.learnHabits(in: days)
     if let doubt = comparison.habits.doubt {
       try await report([], [ListingGap(day: nil, text: doubt)])
@@ -82,11 +100,12 @@ struct PeriodComparison: Sendable {
     var stamps: [Int: Int] = [:]
     var results: [Int: StudyOutcome.Counts] = [:]
     var gaps: Set<ListingGap> = []
+    var suspicions: [Suspicion] = []
     func compare(_ listing: Comparison.Listing, with first: Comparison) async throws {
       try await report([], listing.gaps.filter { gaps.insert($0).inserted })
       var comparison = first
       for key in listing.studies.map(\.uid.hashValue) { comparison.formerStamps[key] = stamps[key] }
-      try await comparison.compare(listing.studies) { _ in
+      suspicions += try await comparison.compare(listing.studies) { _ in
         false
       } report: { outcomes in
         for outcome in outcomes { stamps[outcome.uid.hashValue] = outcome.stamp }
@@ -120,6 +139,14 @@ struct PeriodComparison: Sendable {
       }
       try await compare(listing, with: comparison)
     }
+    for uid in try await comparison.doubtRefiled(suspicions) {
+      try await send(ComparePacsReply(studies: [ComparedStudy(studyUid: uid, isRefiled: true)]))
+    }
     return (comparison.habits, time)
   }
+}
+
+extension ComparePacsRequest {
+  /// Whether this is a proof that fetches each stored object to compare it.
+  var comparesContents: Bool { kind == .proof && readsContent }
 }

@@ -22,7 +22,7 @@ final class RemotePACS: Sendable {
     var failures: [Int: Failure] = [:]
     /// The listings that the PACS's own files contradict, or whose moves have added nothing.
     var settled: Set<Int> = []
-    /// The suspect lists that a move of their whole series or study has confirmed.
+    /// The suspect lists and counts that a move of their whole series or study has confirmed.
     var confirmed: Set<Int> = []
     /// The studies of which the archive has had more files than the PACS states.
     var shrunk: Set<Int> = []
@@ -39,6 +39,8 @@ final class RemotePACS: Sendable {
   let senders = Locked<Set<String>>([])
   /// The time until which one batch runs at once, because the PACS has refused more.
   let serialUntil = Locked(Instant.now)
+  /// The time until which the PACS is not asked for all studies, because it has needed too long.
+  let slowUntil = Locked(Instant.now)
   /// The bytes that have arrived, and the time from which the rate allows more.
   private let traffic = Locked((bytes: UInt64(0), freeAt: Instant.now))
 
@@ -101,6 +103,10 @@ final class RemotePACS: Sendable {
     case .status(.unknownDestination):
       RPCError(.pacsFailed, "\(text); add the destination \(context.settings.title) there")
     case .status, .unsupported: RPCError(.aborted, text, reason: .pacsFailed)
+    case .timeout:
+      RPCError(
+        .unavailable, "\(text); if the PACS is only slow, raise timeout_seconds in pacs.toml",
+        reason: .pacsFailed)
     case .some: RPCError(.unavailable, text, reason: .pacsFailed)
     case nil: cause
     }

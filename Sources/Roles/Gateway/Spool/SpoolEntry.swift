@@ -25,6 +25,9 @@ struct SpoolEntry: Sendable, Hashable {
   var series: String?
   /// Whether the entry cannot be read until an owner has opened its key.
   var isLocked = false
+  /// Whether a comparison has asked for the object. A restart forgets that, and the owner then
+  /// treats it as a forwarded one.
+  var isFetched = false
 
   /// What stands for the refusal of a locked entry.
   static let lockedRefusal = "the reason is encrypted until the owner's daemon answers"

@@ -85,6 +85,15 @@ struct SpoolFile: Sendable {
     return try matches(from: own.dataSetOffset, other, from: foreign.dataSetOffset)
   }
 
+  /// Returns the SHA-256 of the content. Blocks on the disk.
+  func digest() throws -> [UInt8] {
+    var hasher = SHA256Hasher()
+    for offset in stride(from: 0, to: sizeBytes, by: Self.pieceBytes) {
+      hasher.update(try read(at: offset, count: Self.pieceBytes))
+    }
+    return hasher.finalize()
+  }
+
   /// Whether the whole files are equal. They need not be valid. Blocks on the disk.
   func isCopy(of other: SpoolFile) throws -> Bool {
     try sizeBytes == other.sizeBytes && matches(from: 0, other, from: 0)

@@ -227,7 +227,7 @@ package struct Committer: Sendable {
 }
 
 extension CallContext {
-  var isFromGateway: Bool { caller?.role == .gateway }
+  package var isFromGateway: Bool { caller?.role == .gateway }
 
   /// Whether the caller's removals are limited by `removals_per_day`. Only a person who calls with
   /// a certificate has no limit. A gateway has one, because its files can remove other files.

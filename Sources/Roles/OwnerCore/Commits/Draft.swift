@@ -41,7 +41,7 @@ package final class Draft {
   private var conditions: Set<RowName> = []
   private var absent: [RowName] = []
   /// What the masters have under each surveyed name.
-  private(set) var surveys: [[UInt8]: NameSurvey] = [:]
+  package private(set) var surveys: [[UInt8]: NameSurvey] = [:]
   package var patients = PatientWork()
   var passages = PassageWork()
   private var countedTokens: Set<[UInt8]> = []

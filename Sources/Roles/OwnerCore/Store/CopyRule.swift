@@ -81,7 +81,12 @@ struct CopyRule {
     }
     if match.rejected { throw RPCError(.instanceRejected, "a rejection note names this instance") }
     if let stored = draft.found.copies(instance).first(where: draft.isVisible) {
-      return try await verdict(on: file, beside: stored)
+      do { return try await verdict(on: file, beside: stored) } catch {
+        if draft.context.isFromGateway, RPCError(answering: error).reason == .instanceReplaced {
+          try await draft.doubtPerson(of: stored, becauseOf: file)
+        }
+        throw error
+      }
     }
     // Another picture is not what a person has removed, so its sender must keep it.
     let comparison = try await compareWithRemovedCopy(file)
@@ -150,7 +155,7 @@ struct CopyRule {
 
   /// Drafts the tombstones for storing these files. The commit then fails if a removal comes first.
   func admit(_ files: [PreparedFile]) async throws {
-    try await ledger.record(arriving: (files, place))
+    try await ledger.record(arriving: (files, place), from: sender.node)
     if files.contains(where: { $0.instanceToken != nil }) {
       ledger.depend(on: place)
     } else if draft.before(.series(place.series)).version == 0 {
@@ -186,8 +191,9 @@ struct CopyRule {
       throw error
     }
     if found == .same || found == .lesser { return .keep(stored) }
-    try checkTombstones(of: file, as: new, present: present)
-    guard found == .newer || sender.bringsBack && !file.identity.lossy else {
+    let own = sender.sending(file.id, after: ledger.tombstones(of: file.instanceName))
+    try checkTombstones(of: file, as: new, present: present, from: own)
+    guard found == .newer || own.bringsBack && !file.identity.lossy else {
       throw RPCError(.instanceReplaced, "its attributes show that \(name) is a newer version")
     }
     return .store(replacing: stored)
@@ -217,14 +223,17 @@ struct CopyRule {
 
   /// Throws if a tombstone keeps the file out.
   ///
-  /// - Parameter present: returns the version of the visible copy under a key.
+  /// - Parameters:
+  ///   - present: returns the version of the visible copy under a key.
+  ///   - own: the sender of this file, if it differs from that of the upload.
   private func checkTombstones(
-    of file: PreparedFile, as copy: VersionRule.Copy?, present: (([UInt8]) -> VersionDigest)?
+    of file: PreparedFile, as copy: VersionRule.Copy?, present: (([UInt8]) -> VersionDigest)?,
+    from own: Sender? = nil
   ) throws {
     for (index, found) in tombstones(of: file).enumerated() where !found.all.isEmpty {
       let key = found.naming.versionKey
       guard
-        let tombstone = sender.obstacle(
+        let tombstone = (own ?? sender).obstacle(
           among: found.all, to: file.id(by: found.naming), of: copy?.version(key: key),
           present: present?(key), now: Runtime.clock.wallTime())
       else { continue }

@@ -147,9 +147,13 @@ struct ObjectUpload {
   }
 
   private func copyRule(for files: [Arrival], in draft: Draft) async throws -> CopyRule {
+    let titles = Set(files.map(\.slot.header.callingTitle))
+    let title = titles.count == 1 ? titles.first ?? "" : ""
     let sender = Sender(
       isGateway: draft.context.isFromGateway, began: began,
-      bringsBack: files.allSatisfy(\.slot.header.bringsBack))
+      bringsBack: files.allSatisfy(\.slot.header.bringsBack),
+      node: draft.naming.token(.caller, title),
+      fetched: Set(files.filter(\.slot.header.isFetched).map(\.file.id)))
     return try await CopyRule(for: files.map(\.file), from: sender, in: draft)
   }
 

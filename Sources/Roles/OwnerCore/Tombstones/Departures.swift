@@ -11,9 +11,10 @@ extension TombstoneLedger {
   ///   - departure: why files go unless a later copy takes their place.
   ///   - targets: the subjects that a person has named for a removal.
   ///   - arriving: the files of a new object, and their place.
+  ///   - node: the token of the DICOM node that has sent these files, if one has.
   package func record(
     _ departure: Departure = .removed, of targets: [Subject] = [],
-    arriving: (files: [PreparedFile], place: Lineage)? = nil
+    arriving: (files: [PreparedFile], place: Lineage)? = nil, from node: [UInt8] = []
   ) async throws {
     let (gone, back) = toggledCopies()
     let new = (arriving?.files ?? []).compactMap { file in
@@ -44,7 +45,8 @@ extension TombstoneLedger {
       add(
         InstanceTombstone(
           instanceToken: instance, fileID: copy.file.fileID,
-          departure: isReplaced ? .replaced : departure, atMilliseconds: now.milliseconds),
+          departure: isReplaced ? .replaced : departure, atMilliseconds: now.milliseconds,
+          replacedBy: isReplaced ? node : []),
         to: copy.object.lineage.series)
     }
     await addVersions(of: compared.map(\.file.instanceToken), from: compared)
@@ -73,6 +75,7 @@ extension TombstoneLedger {
       var result = tombstone
       if tombstone.departure == .replaced, tombstone.atMilliseconds > left ?? .max {
         result.departure = .removed
+        result.replacedBy = []
         result.atMilliseconds = now.milliseconds
       }
       return result

@@ -13,12 +13,33 @@ public struct Sender: Sendable {
   private let isGateway: Bool
   private let began: Timestamp
   /// Whether a person wants a version although a newer one has replaced it.
-  public let bringsBack: Bool
+  public private(set) var bringsBack: Bool
+  /// The token of the DICOM node behind a gateway. It is empty for other senders.
+  public let node: [UInt8]
+  /// The files that a gateway has asked this node for. They are the node's present versions.
+  private let fetched: Set<FileID>
 
-  public init(isGateway: Bool, began: Timestamp, bringsBack: Bool = false) {
+  public init(
+    isGateway: Bool, began: Timestamp, bringsBack: Bool = false, node: [UInt8] = [],
+    fetched: Set<FileID> = []
+  ) {
     self.isGateway = isGateway
     self.began = began
     self.bringsBack = bringsBack
+    self.node = isGateway ? node : []
+    self.fetched = fetched
+  }
+
+  /// Returns the sender of one file, which brings its version back if a PACS takes back its own
+  /// correction. The correction of a person or of another node stays, or each round would undo it.
+  ///
+  /// - Parameter tombstones: all those of the file's instance.
+  public func sending(_ file: FileID, after tombstones: [InstanceTombstone]) -> Sender {
+    var sender = self
+    if fetched.contains(file), !node.isEmpty, tombstones.latest?.replacedBy == node {
+      sender.bringsBack = true
+    }
+    return sender
   }
 
   /// Whether a removal at this time keeps the sender's files out. Only a person's later decision

@@ -6,8 +6,15 @@ import SiteMessages
 
 /// Compares some studies object by object over one association, and fetches what they lack.
 struct Batch: Sendable {
-  private(set) var studies: [StudyWork]
-  private let comparison: Comparison
+  /// One series of a study of the batch.
+  struct Part {
+    /// The place of the study.
+    let at: Int
+    let uid: String
+  }
+
+  var studies: [StudyWork]
+  let comparison: Comparison
 
   /// The most moves for one study: a sample of a correction, its rest, new objects, and those that
   /// the study has got meanwhile.
@@ -16,7 +23,7 @@ struct Batch: Sendable {
   private static let stall = Duration.seconds(60)
   private static let longestWait = Duration.seconds(3600)
 
-  private var remote: RemotePACS { comparison.remote }
+  var remote: RemotePACS { comparison.remote }
 
   init(_ studies: [StudyWork], _ comparison: Comparison) {
     self.studies = studies
@@ -55,8 +62,11 @@ struct Batch: Sendable {
         }
         open.removeAll { studies[$0].bar != nil || isUnchanged(studies[$0]) }
         await link.close()
-        try await awaitSpool(open)
+        try await awaitSpool(open.flatMap { studies[$0].instances })
         try await judge(open)
+        if let journal = comparison.journal {
+          return try await compareContents(of: open, journal, over: link)
+        }
         guard comparison.fetches, pass < Self.passes else { return }
         open = try await fetch(open, over: link)
         if open.isEmpty { return }
@@ -84,16 +94,21 @@ struct Batch: Sendable {
         }
       }
     }
-    return studies.filter { !isUnchanged($0) }.map {
-      $0.outcome(remote, withUIDs: comparison.returnsUIDs)
+    return studies.filter { !isUnchanged($0) }.map { work in
+      let outcome = work.outcome(remote, withUIDs: comparison.returnsUIDs)
+      guard outcome.faults.isEmpty else { return outcome }
+      // A further move of an unlisted series brings nothing while its counts stay.
+      let marks = work.movedWhole.compactMap { work.mark(ofCounting: $0) }
+      if !marks.isEmpty { remote.remember { $0.confirmed.formUnion(marks) } }
+      return outcome
     }
   }
 
   // MARK: The archive
 
-  /// Waits until the listed objects have left the spool. They count only in the archive.
-  private func awaitSpool(_ open: [Int]) async throws {
-    var pending = open.flatMap { studies[$0].instances }
+  /// Waits until these instances have left the spool. They count only in the archive.
+  func awaitSpool(_ instances: [String]) async throws {
+    var pending = instances
     let end = Instant.now + Self.longestWait
     var progress = (stored: UInt64(0), time: Instant.now)
     var pause = Duration.milliseconds(5)
@@ -107,39 +122,66 @@ struct Batch: Sendable {
     }
   }
 
-  /// Asks the owner for the state of each listed instance.
-  private mutating func judge(_ open: [Int]) async throws {
-    // Reading takes long, and a call has a deadline.
-    let size = comparison.readsContent ? 100 : RowLimits.targets
-    var call: [(at: Int, study: ListedStudy)] = []
-    var room = size
-    for at in open {
-      studies[at].states = [:]
-      studies[at].removed = []
-      let all = studies[at].contents.stored
+  /// Returns the listed series of some studies.
+  func parts(of open: [Int]) -> [Part] {
+    open.flatMap { at -> [Part] in
+      let all = studies[at].contents.stored.map { Part(at: at, uid: $0.uid) }
       // A study without a listed series may still have been removed.
-      for (uid, series) in all.isEmpty ? [("", StudyContents.Series())] : all {
-        let instances = series.instances.sorted()
-        for start in stride(from: 0, to: max(1, instances.count), by: size) {
-          let some = Array(instances[start...].prefix(size))
-          // The values of a series and of a study take as many bytes as several UIDs.
-          if some.count + 3 > room, !call.isEmpty {
-            try await ask(exchange(&call, with: []))
-            room = size
-          }
-          room -= some.count + 3
-          if call.last?.at != at { call.append((at, studies[at].study.listed)) }
-          call[call.count - 1].study.series.append(series.listed(as: uid, with: some))
-        }
-      }
+      return all.isEmpty ? [Part(at: at, uid: "")] : all
     }
-    if !call.isEmpty { try await ask(call) }
-    for at in open { studies[at].conclude(remote, trustsMemory: comparison.trustsMemory) }
   }
 
-  private mutating func ask(_ call: [(at: Int, study: ListedStudy)]) async throws {
-    let answers = try await remote.context.site.compare(
-      call.map(\.study), readsContent: comparison.readsContent)
+  func series(_ part: Part) -> StudyContents.Series {
+    studies[part.at].contents.series[part.uid] ?? StudyContents.Series()
+  }
+
+  /// Asks the owner for the state of each listed instance.
+  private mutating func judge(_ open: [Int]) async throws {
+    for at in open {
+      studies[at].states = [:]
+      studies[at].summaries = [:]
+      studies[at].removed = []
+    }
+    try await ask(about: parts(of: open), readsContent: false)
+    let remote = remote
+    for at in open {
+      studies[at].conclude(remote, trustsMemory: comparison.trustsMemory)
+      guard comparison.fetches else { continue }
+      studies[at].trustCounts { mark in remote.memory.withLock { $0.confirmed.contains(mark) } }
+    }
+  }
+
+  /// Takes the owner's answers about some series, which must be in the order of their studies.
+  mutating func ask(about parts: [Part], readsContent: Bool) async throws {
+    // Reading takes long, and a call has a deadline.
+    let size = readsContent ? 100 : RowLimits.targets
+    var call: [(at: Int, study: ListedStudy)] = []
+    var room = size
+    for part in parts {
+      let own = series(part)
+      let instances = own.instances.sorted()
+      for start in stride(from: 0, to: max(1, instances.count), by: size) {
+        let some = Array(instances[start...].prefix(size))
+        // The values of a series and of a study take as many bytes as several UIDs.
+        if some.count + 3 > room, !call.isEmpty {
+          try await ask(exchange(&call, with: []), readsContent: readsContent)
+          room = size
+        }
+        room -= some.count + 3
+        if call.last?.at != part.at { call.append((part.at, studies[part.at].study.listed)) }
+        call[call.count - 1].study.series.append(own.listed(as: part.uid, with: some))
+      }
+    }
+    if !call.isEmpty { try await ask(call, readsContent: readsContent) }
+  }
+
+  private mutating func ask(_ call: [(at: Int, study: ListedStudy)], readsContent: Bool)
+    async throws
+  {
+    let request = CompareStudiesRequest(
+      studies: call.map(\.study), readsContent: readsContent, pacs: remote.peer.title,
+      withDigests: comparison.journal != nil)
+    let answers = try await remote.context.site.compare(request)
     for ((at, study), answer) in zip(call, answers) {
       let uids = study.series.flatMap(\.instanceUids)
       guard uids.count == answer.instances.count else {
@@ -147,6 +189,9 @@ struct Batch: Sendable {
       }
       studies[at].states.merge(zip(uids, answer.instances)) { $1 }
       studies[at].removed.formUnion(answer.removedSeries + (answer.removed ? [study.studyUid] : []))
+      for one in answer.countedSeries { studies[at].summaries[one.seriesUid] = one }
+      studies[at].storedFiles = Int(clamping: answer.files)
+      studies[at].twins.formUnion(answer.twinUids)
     }
   }
 

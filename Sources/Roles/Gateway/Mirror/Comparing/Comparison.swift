@@ -26,7 +26,8 @@ struct Comparison: Sendable {
   /// The hours outside which the comparison waits, or nil if it never does.
   var hours: DailyHours?
   var fetches = false
-  var readsContent = false
+  /// The progress of a proof that compares contents, or nil if only lists are compared.
+  var journal: ProofJournal?
   var returnsUIDs = false
   /// Whether the conclusions of earlier comparisons count. A person's `sync` tries all again.
   var trustsMemory = true
@@ -122,12 +123,24 @@ struct Comparison: Sendable {
 
   // MARK: Comparing
 
-  /// Compares studies, and reports each one once.
+  /// Compares studies, and reports each one once. Returns what the caller must pass to
+  /// ``doubtRefiled(_:)`` when all new studies are stored.
   ///
   /// - Parameter trustsCount: says whether a study is complete if the archive has as many files as
   ///   the PACS states, with the listed values. Other studies are compared object by object.
   func compare(
     _ studies: [PACSStudy], trustsCount: (PACSStudy) -> Bool, report: Report
+  ) async throws -> [Suspicion] {
+    var suspicions: [Suspicion] = []
+    try await compareParts(of: studies, trustsCount: trustsCount) { outcomes in
+      suspicions += outcomes.compactMap(\.suspicion)
+      try await report(outcomes)
+    }
+    return suspicions
+  }
+
+  private func compareParts(
+    of studies: [PACSStudy], trustsCount: (PACSStudy) -> Bool, report: Report
   ) async throws {
     for part in studies.calls(sizeBytes: { $0.listed.encodedByteCount }) {
       let equal = try await withEqualCounts(part.filter(trustsCount))
@@ -151,7 +164,8 @@ struct Comparison: Sendable {
     // The owner opens each object of these studies.
     for start in stride(from: 0, to: studies.count, by: 250) {
       let some = Array(studies[start...].prefix(250))
-      let answers = try await remote.context.site.compare(some.map(\.listed), readsContent: false)
+      let request = CompareStudiesRequest(studies: some.map(\.listed), pacs: remote.peer.title)
+      let answers = try await remote.context.site.compare(request)
       for (study, stored) in zip(some, answers) {
         // After a deletion in the PACS, a new object would make the counts equal again.
         if Int(stored.files) > study.statedInstances ?? 0 {
@@ -168,6 +182,9 @@ struct Comparison: Sendable {
         else { continue }
         var outcome = StudyOutcome(study)
         outcome.objects = Int(stored.files)
+        if !stored.twinUids.isEmpty {
+          outcome.suspicion = Suspicion(of: study.uid, twins: stored.twinUids)
+        }
         equal.append(outcome)
       }
     }

@@ -18,10 +18,14 @@ struct Fetcher {
   private(set) var arrived: [String: String] = [:]
   /// What the PACS has answered to the last move of each instance that has not arrived.
   private(set) var problems: [String: String] = [:]
+  /// The SHA-256 of the stored file of each instance that is fetched only to be compared.
+  private let digests: [String: [UInt8]]
+  /// The instances that have arrived with just these bytes.
+  private(set) var identical: Set<String> = []
   /// The weight of the moves in a row that have brought nothing.
   private var failures = 0
 
-  private static let objectsInMove = 200
+  static let objectsInMove = 200
   /// How long a PACS may say that a move is pending without sending an object.
   private static let longestSilence = Duration.seconds(1800)
   /// The weight from which single objects are no longer asked for. The PACS's storage has failed.
@@ -29,7 +33,10 @@ struct Fetcher {
 
   private var remote: RemotePACS { link.remote }
 
-  init(_ link: PACSLink) { self.link = link }
+  init(_ link: PACSLink, comparingWith digests: [String: [UInt8]] = [:]) {
+    self.link = link
+    self.digests = digests
+  }
 
   /// Fetches the wishes.
   ///
@@ -87,7 +94,7 @@ struct Fetcher {
       try await Runtime.clock.sleep(for: pause)
     }
     let parents = instances.isEmpty ? series.map { [$0] } ?? studies : []
-    let watch = Arrivals.Watch(Set(expecting + parents), from: remote)
+    let watch = Arrivals.Watch(Set(expecting + parents), digests: digests, from: remote)
     let error = try await remote.arrivals.watching(watch) {
       let error = try await request(instances, studies, series, watch)
       if error == nil { try await awaitLateObjects(expecting, watch) }
@@ -96,6 +103,7 @@ struct Fetcher {
     let new = watch.arrived.withLock { $0 }
     remote.forwarder.endSeries(Set(new.values))
     arrived.merge(new) { $1 }
+    identical.formUnion(watch.identical.withLock { $0 })
     failures = new.isEmpty ? failures + (error == .timeout ? Self.maximumFailures / 2 : 1) : 0
     for uid in expecting where arrived[uid] == nil {
       problems[uid] = error.map { "\($0)" } ?? "the PACS has reported success"

@@ -9,7 +9,7 @@ struct Difference: Sendable {
     case notListed = "not_listed"
     case notFetched = "not_fetched"
     case notSent = "not_sent"
-    case waiting, refused, dropped, unreadable, outdated, misplaced
+    case waiting, refused, dropped, unreadable, outdated, differs, misplaced
     case erasureInDoubt = "erasure_in_doubt"
     case listedDifferently = "listed_differently"
     case erased, removed
@@ -27,6 +27,9 @@ struct Difference: Sendable {
       case .dropped: "it has arrived, but is not stored; see 'sfmedir admin pacs status'"
       case .unreadable: "the stored file is damaged, or cannot be read"
       case .outdated: "the PACS lists other values, and its copy is not fetched yet"
+      case .differs:
+        "the PACS's file has other content, which the archive does not take; see 'sfmedir admin"
+          + " pacs status'"
       case .misplaced: "the PACS lists it under another patient, study or series than it states"
       case .erasureInDoubt: "it may be of an erased patient"
       case .listedDifferently: "the PACS lists other values than its own file states"
@@ -67,7 +70,13 @@ struct StudyOutcome: Sendable {
   /// The number of objects that were missing or outdated at first, and how many of them are stored.
   var missing = 0
   var fetched = 0
+  /// The number of objects whose contents equal those in the PACS.
+  var compared = 0
+  /// The number of stored objects that the comparison of contents has corrected.
+  var corrected = 0
   var differences: [Difference] = []
+  /// Why the PACS may have refiled this study or another one, or nil if nothing suggests it.
+  var suspicion: Suspicion?
   /// The UIDs of all listed instances, if the comparison was asked for them.
   var instanceUIDs: [String] = []
   var hasWrongCounts = false
@@ -94,7 +103,10 @@ struct StudyOutcome: Sendable {
   }
 
   private static var numbers: [WritableKeyPath<StudyOutcome, Int>] {
-    [\.studies, \.series, \.objects, \.ownAnswers, \.readableStudies, \.readableSeries, \.readable]
+    [
+      \.studies, \.series, \.objects, \.ownAnswers, \.readableStudies, \.readableSeries, \.readable,
+      \.compared,
+    ]
   }
 
   var counts: Counts {

@@ -20,6 +20,15 @@ struct StudyWork: Sendable {
   var states: [String: InstanceState] = [:]
   /// The UIDs of the study and of its series, if they were removed or erased as a whole.
   var removed: Set<String> = []
+  /// What the archive has of the series whose instances the PACS does not list, by their UIDs.
+  var summaries: [String: StoredSeries] = [:]
+  /// The number of the study's stored files, and the UIDs of the studies that share their pictures.
+  var storedFiles = 0
+  var twins: Set<String> = []
+  /// The instances whose contents equal those in the PACS, or nil if only lists are compared.
+  var compared: Set<String>?
+  /// The number of stored files that the comparison of contents has corrected.
+  var corrected = 0
   /// The instances that were asked for, and those of them that have reached the spool.
   var asked: Set<String> = []
   var arrived: Set<String> = []
@@ -59,6 +68,18 @@ struct StudyWork: Sendable {
     [uid.hashValue, contents.count, study.statedInstances ?? 0].hashValue
   }
 
+  /// Returns the same for the counts of an unlisted series, or nil if the PACS states none.
+  func mark(ofCounting uid: String) -> Int? {
+    guard let series = contents.series[uid], let stored = summaries[uid],
+      series.stated != nil || study.statedInstances != nil
+    else { return nil }
+    let numbers: [Int?] = [
+      series.stated ?? study.statedInstances, study.fingerprint, series.values.encoded().hashValue,
+      stored.encoded().hashValue,
+    ]
+    return numbers.hashValue
+  }
+
   /// Returns the doubt about the list of the study or of one of its series.
   func doubt(about uid: String) -> StudyContents.Doubt? {
     uid == study.uid ? contents.doubt : contents.series[uid]?.doubt
@@ -71,7 +92,9 @@ struct StudyWork: Sendable {
   /// - Parameter isConfirmed: says by ``mark(ofMoving:)`` whether an earlier move has brought just
   ///   what a list has.
   mutating func take(_ new: StudyContents, isConfirmed: (Int) -> Bool) {
-    if states.isEmpty { hasWrongCounts = study.statedInstances.map { $0 != new.count } ?? false }
+    if states.isEmpty, !new.series.values.contains(where: \.isUnlisted) {
+      hasWrongCounts = study.statedInstances.map { $0 != new.count } ?? false
+    }
     let old = exchange(&contents, with: new)
     for (uid, series) in new.series where series.listedFingerprint == nil {
       contents.series[uid]?.listedFingerprint =
@@ -118,6 +141,27 @@ struct StudyWork: Sendable {
     guard succeeded, own.allSatisfy({ $0.series.instances.allSatisfy { moved[$0] != nil } })
     else { return }
     clearDoubts(about: Set(own.map(\.uid) + [series ?? study.uid]))
+  }
+
+  /// Lets the unlisted series be complete if the archive has as many files as the PACS states.
+  ///
+  /// - Parameter isConfirmed: says by ``mark(ofCounting:)`` whether a move has left other counts.
+  mutating func trustCounts(isConfirmed: (Int) -> Bool) {
+    let sum = summaries.values.reduce(0) { $0 + Int($1.files) }
+    for (uid, stored) in summaries where stored.isIntact && stored.files > 0 {
+      let stated = contents.series[uid]?.stated
+      let isEqual = stated.map { $0 == Int(stored.files) } ?? (study.statedInstances == sum)
+      if isEqual && stored.differences == 0 || mark(ofCounting: uid).map(isConfirmed) == true {
+        count(uid)
+      }
+    }
+  }
+
+  /// Lets an unlisted series be complete with the files that the archive has.
+  mutating func count(_ uid: String) {
+    guard contents.series[uid]?.instances.isEmpty == true else { return }
+    contents.series[uid]?.counted = Int(summaries[uid]?.files ?? 0)
+    contents.series[uid]?.doubt = nil
   }
 
   /// Draws the conclusions from new `states`.
@@ -167,6 +211,10 @@ struct StudyWork: Sendable {
     if !state.intact, state.erased || state.removed {
       return (state.erased ? .erased : .removed, "")
     }
+    if state.intact, compared?.contains(uid) == false {
+      if remote.forwarder.isPending(uid) { return (.waiting, "") }
+      return arrived.contains(uid) ? (.differs, "") : (.notSent, problems[uid] ?? "")
+    }
     if state.intact, outdated(uid) == nil {
       return values.isEmpty
         ? nil : (values.isMisplaced ? .misplaced : .listedDifferently, "\(values)")
@@ -190,8 +238,13 @@ struct StudyWork: Sendable {
     for (uid, series) in contents.stored {
       var differences: [Difference] = []
       let before = outcome.readable
+      outcome.readable += series.counted
+      if compared != nil { outcome.compared += series.counted }
       for instance in series.instances.sorted() {
-        if bar == nil, states[instance]?.intact == true { outcome.readable += 1 }
+        if bar == nil, states[instance]?.intact == true {
+          outcome.readable += 1
+          if compared?.contains(instance) == true { outcome.compared += 1 }
+        }
         let found = difference(of: instance, remote)
         if found?.0.isAccepted == false {
           outcome.missing += 1
@@ -209,12 +262,12 @@ struct StudyWork: Sendable {
       }
       if let doubt = series.doubt, !isKeptOut, !removed.contains(uid) {
         differences.append(Difference(cause: .notListed, series: uid, detail: doubt.text))
-      } else if outcome.readable - before == series.instances.count, outcome.readable > before {
+      } else if outcome.readable - before == series.count, outcome.readable > before {
         outcome.readableSeries += 1
       }
       outcome.differences += differences
       outcome.series += 1
-      outcome.objects += series.instances.count
+      outcome.objects += series.count
     }
     if let doubt = contents.doubt, !isKeptOut {
       outcome.differences.append(Difference(cause: .notListed, detail: doubt.text))
@@ -230,8 +283,17 @@ struct StudyWork: Sendable {
     }
     outcome.hasWrongCounts = hasWrongCounts
     outcome.stamp = stamp
+    outcome.corrected = corrected
+    outcome.suspicion = suspicion
     if withUIDs { outcome.instanceUIDs = instances }
     return outcome
+  }
+
+  private var suspicion: Suspicion? {
+    let unlisted = summaries.filter { contents.series[$0.key]?.instances.isEmpty == true }
+    let listed = unlisted.values.reduce(states.values.count(where: \.stored)) { $0 + Int($1.files) }
+    guard storedFiles > listed || !twins.isEmpty else { return nil }
+    return Suspicion(of: study.uid, twins: twins.sorted(), mark: [stamp, storedFiles].hashValue)
   }
 
   private func values(of uid: String) -> ListedValues {

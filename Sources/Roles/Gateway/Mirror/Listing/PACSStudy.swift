@@ -17,11 +17,12 @@ struct PACSStudy: Sendable {
   static let allDays = CalendarDay("18500101")!.number...CalendarDay("21991231")!.number
 
   /// A query for all studies. It lacks the Issuer of Patient ID, for which Orthanc would open a
-  /// file of each study.
+  /// file of each study. Some archives name their character set only if they are asked for it.
   static let keys = DataSet([
     .level: "STUDY", .studyUID: "", .studyDate: "", .studyTime: "", .accession: "",
     .studyDescription: "", .patientID: "", .patientName: "", .birthDate: "", .sex: "",
     .studyID: "", .referringPhysician: "", .relatedSeries: "", .studyInstances: "",
+    .characterSet: "",
   ])
 
   var uid: String { listed.studyUid }
@@ -71,7 +72,7 @@ extension ListedSeries {
   /// A query for the series of a study. It lacks the UIDs.
   static let keys = DataSet([
     .level: "SERIES", .seriesDescription: "", .modality: "", .seriesNumber: "", .bodyPart: "",
-    .relatedInstances: "",
+    .relatedInstances: "", .characterSet: "",
   ])
 
   /// Takes the values of a match, without its UID.

@@ -25,6 +25,12 @@ struct StudyContents: Sendable {
     var doubt: Doubt?
     /// A number for all of the above before any move, or nil if it is not taken yet.
     var listedFingerprint: Int?
+    /// Whether the PACS lists none of its instances. Some archives refuse the level IMAGE.
+    var isUnlisted = false
+    /// The number of its objects if it is complete by its count alone, and otherwise 0.
+    var counted = 0
+
+    var count: Int { instances.count + counted }
 
     /// A number that changes with the listed instances and values, within this process.
     var fingerprint: Int {
@@ -36,6 +42,7 @@ struct StudyContents: Sendable {
       var listed = values
       listed.seriesUid = uid
       listed.instanceUids = some
+      listed.isCounted = isUnlisted
       listed.instanceNumbers = some.map { UInt32(exactly: numbers[$0] ?? 0) ?? 0 }
       return listed
     }
@@ -46,7 +53,7 @@ struct StudyContents: Sendable {
   /// The doubt about the list of series.
   var doubt: Doubt?
 
-  var count: Int { series.values.reduce(0) { $0 + $1.instances.count } }
+  var count: Int { series.values.reduce(0) { $0 + $1.count } }
 
   /// The series that belong into the archive, in order.
   var stored: [(uid: String, series: Series)] {
@@ -130,7 +137,8 @@ struct ContentsLister {
       let own = try await list(.image, keys, stated: entry.stated)
       contents.series[uid] = StudyContents.Series(
         instances: Set(own.entries.keys), stated: entry.stated, values: entry.values,
-        numbers: own.entries.compactMapValues(\.number), doubt: own.doubt)
+        numbers: own.entries.compactMapValues(\.number), doubt: own.doubt,
+        isUnlisted: own.entries.isEmpty)
     }
     if let stated = study.statedInstances, stated > contents.count, contents.doubt == nil,
       contents.series.values.allSatisfy({ $0.doubt == nil })

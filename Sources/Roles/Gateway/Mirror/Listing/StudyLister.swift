@@ -51,6 +51,8 @@ final class StudyLister {
     var sample: [PACSStudy] = []
     var count = 0
     var failure: Status?
+    /// Whether the PACS has needed too long. That counts as a cut.
+    var isLate = false
   }
 
   /// The studies that a question and its parts have found.
@@ -84,6 +86,8 @@ final class StudyLister {
   private var allowance = StudyLister.firstAllowance
   private var seen: Set<Int> = []
   private var hasCheckedRefusal = false
+  /// The number of questions in a row for which the PACS has needed too long.
+  private var lateAnswers = 0
 
   private static let firstAllowance = 20_000
   private static let sampleSize = 2000
@@ -92,6 +96,7 @@ final class StudyLister {
   static let trialMatches = 10_000
   /// The length from which a list that cannot be divided counts as cut without further evidence.
   private static let shortestLimit = 5
+  private static let maximumLateAnswers = 12
 
   init(_ link: PACSLink, _ habits: ListingHabits, take: @escaping (PACSStudy) -> Void) {
     self.link = link
@@ -108,7 +113,7 @@ final class StudyLister {
   /// - Parameter period: the days on which studies are expected.
   static func habits(of link: PACSLink, in period: ClosedRange<Int>) async throws -> ListingHabits {
     let lister = StudyLister(link, ListingHabits()) { _ in }
-    let all = try await lister.ask(PACSStudy.keys, atMost: trialMatches)
+    let all = try await lister.askForAll(atMost: trialMatches)
     try await RangeTrial(lister: lister, period: period).run(after: all)
     return lister.habits
   }
@@ -146,7 +151,7 @@ final class StudyLister {
     if let day = habits.earliestDay {
       known = try await ask(dated: day...day, PACSStudy.keys, atMost: Self.trialMatches)
     }
-    var all = try await ask(PACSStudy.keys)
+    var all = try await askForAll(atMost: Self.maximumMatches)
     guard mayBeCut(all) else {
       if known.marks.isSubset(of: all.marks), all.count > 0 || habits.longest == 0 { return }
       return try await sweep(hidden: all, lacking: known)
@@ -196,11 +201,28 @@ final class StudyLister {
   func ask(_ keys: DataSet, atMost count: Int = StudyLister.maximumMatches) async throws -> Answer {
     struct Enough: Error {}
     var answer = Answer()
-    do { try await ask(keys, into: &answer) { if $0 >= count { throw Enough() } } } catch is Enough
-    {
+    do {
+      try await ask(keys, into: &answer) { if $0 >= count { throw Enough() } }
+    } catch let error where error is Enough || error as? AssociationError == .timeout {
       habits.longest = max(habits.longest, answer.count)
       answer.failure = .cancelled
+      answer.isLate = !(error is Enough)
     }
+    lateAnswers = answer.isLate ? lateAnswers + 1 : 0
+    guard answer.isLate else { return answer }
+    // Narrower questions help only if the PACS answers one that has no match.
+    guard lateAnswers < Self.maximumLateAnswers, try await answersWithoutMatch() else {
+      throw AssociationError.timeout
+    }
+    return answer
+  }
+
+  /// Asks for all studies, unless the PACS has lately needed too long for that.
+  private func askForAll(atMost count: Int) async throws -> Answer {
+    let slowUntil = link.remote.slowUntil.withLock { $0 }
+    if slowUntil > Instant.now { return Answer(failure: .cancelled, isLate: true) }
+    let answer = try await ask(PACSStudy.keys, atMost: count)
+    if answer.isLate { link.remote.slowUntil.withLock { $0 = .now + .days(1) } }
     return answer
   }
 
@@ -246,11 +268,12 @@ final class StudyLister {
   /// Throws if the PACS also refuses a question without a match. Its reason is then not the length.
   private func checkRefusal(_ failure: Status) async throws {
     guard !exchange(&hasCheckedRefusal, with: true) else { return }
-    if try await link.find(PACSStudy.keys.with(.studyUID, DicomUID.random()), match: { _ in })
-      != nil
-    {
-      throw AssociationError.status(failure)
-    }
+    guard try await answersWithoutMatch() else { throw AssociationError.status(failure) }
+  }
+
+  private func answersWithoutMatch() async throws -> Bool {
+    let keys = PACSStudy.keys.with(.studyUID, DicomUID.random())
+    return try await link.find(keys, match: { _ in }) == nil
   }
 
   func mayBeCut(_ answer: Answer) -> Bool {

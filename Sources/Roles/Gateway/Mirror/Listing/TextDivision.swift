@@ -21,6 +21,9 @@ enum TextKey: CaseIterable {
     }
   }
 
+  /// The most characters that the key's type allows, also in a pattern.
+  var maximumLength: Int { self == .accession ? 16 : 64 }
+
   func value(of study: PACSStudy) -> String {
     switch self {
     case .patientID: study.listed.patient?.id ?? ""
@@ -46,7 +49,8 @@ struct TextDivision {
 
   private static let special: Set<Character> = ["*", "?", "\\"]
   private static let printable = Set((32...126).map { Character(Unicode.Scalar(UInt8($0))) })
-  private static let longestValue = 64
+  /// The number of late answers after which a PACS counts as too slow for patterns like `*c*`.
+  private static let maximumLateInfixes = 3
 
   init(_ key: TextKey, of keys: DataSet, _ lister: StudyLister, then rest: [StudyLister.Divider]) {
     self.key = key
@@ -66,11 +70,18 @@ struct TextDivision {
     let known = lister.habits.assumesKnownCharacters ? lister.habits.characters[key] : nil
     let possible = Self.printable.filter { (known ?? .max) >> ($0.asciiValue ?? 0) & 1 != 0 }
     let alphabet = Set(folded(String(possible))).union(frequencies.keys)
+    let wild = try await wildCards(among: alphabet, findsInfixes: matching.findsInfixes)
+    // Some archives keep values that are longer than their type allows.
+    let longest = max(key.maximumLength, values.map(\.count).max() ?? 0)
     var found = Found()
     var common: [Character] = []
-    for character in alphabet.subtracting(Self.special).sorted() {
-      if matching.findsInfixes, frequencies[character, default: 0] * 4 <= values.count {
+    var late = 0
+    for character in alphabet.subtracting(Self.special).subtracting(wild).sorted() {
+      if matching.findsInfixes, late < Self.maximumLateInfixes,
+        frequencies[character, default: 0] * 4 <= values.count
+      {
         let answer = try await ask("*\(character)*")
+        if answer.isLate { late += 1 }
         found.marks.formUnion(answer.marks)
         guard mayBeCut(answer) else { continue }
       }
@@ -78,19 +89,25 @@ struct TextDivision {
     }
     var waiting = [(start: "", answer: whole)]
     while let (start, answer) = waiting.popLast() {
-      guard !lister.isExhausted, start.count <= Self.longestValue else {
-        return Found(marks: found.marks, isWhole: false)
-      }
+      guard !lister.isExhausted else { return Found(marks: found.marks, isWhole: false) }
       // A PACS ignores the spaces around a value.
       if start.last != nil, start.last != " " {
         let exact = keys.with(key.tag, start)
         found.add(try await resolve(lister.ask(exact), exact))
       }
-      for longer in common.map({ start + [$0] }) where longer != " " {
+      guard start.count < longest else { continue }
+      // A wild card repeats the whole question, so it follows only where a value may have it.
+      let seen = (answer.sample.map(key.value) + values).map { folded($0) }
+      let literal = wild.sorted().filter { character in
+        let longer: String = start + [character]
+        return seen.contains { $0.hasPrefix(longer) } || character == "_" && answer.count == 0
+      }
+      let beginnings: [String] = (common + literal).map { start + [$0] }
+      for longer in beginnings where longer != " " {
         let isSame =
           answer.count > 0 && answer.sample.count == answer.count
           && answer.sample.allSatisfy { folded(key.value(of: $0)).hasPrefix(longer) }
-        let part = isSame ? answer : try await ask(longer + "*")
+        let part = isSame ? answer : try await ask(longer.count < longest ? longer + "*" : longer)
         if mayBeCut(part) {
           waiting.append((longer, part))
         } else {
@@ -99,6 +116,24 @@ struct TextDivision {
       }
     }
     return found
+  }
+
+  /// Returns which of "_" and "%" are wild cards, as in a PACS that passes patterns on to SQL.
+  private func wildCards(among alphabet: Set<Character>, findsInfixes: Bool) async throws
+    -> Set<Character>
+  {
+    let both: Set<Character> = ["_", "%"]
+    var wild: Set<Character> = []
+    for character in both.intersection(alphabet).sorted() {
+      let answer = try await ask((findsInfixes ? "*" : "") + "\(character)*")
+      if answer.sample.contains(where: { !key.value(of: $0).contains(character) }) {
+        wild.insert(character)
+      } else if character == "%", answer.count == 0, !answer.isLate, mayBeCut(answer) {
+        // The PACS refuses long lists, and no real value makes this one long.
+        return both
+      }
+    }
+    return wild
   }
 
   private func ask(_ pattern: String) async throws -> Answer {
@@ -134,6 +169,7 @@ struct TextDivision {
     let swapped = value.map { $0.isUppercase ? $0.lowercased() : $0.uppercased() }.joined()
     let others = swapped == value ? [] : try await ask(swapped).sample
     let ignoresCase = others.contains { key.value(of: $0) == value }
-    return (try await finds("*\(value.dropFirst())*"), ignoresCase)
+    let infix = value.dropFirst().prefix(key.maximumLength - 2)
+    return (try await finds("*\(infix)*"), ignoresCase)
   }
 }

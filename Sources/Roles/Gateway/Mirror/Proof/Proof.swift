@@ -54,7 +54,8 @@ struct Proof: Sendable {
   let gateway: Identity
   let person: String
   private let signer: Signer
-  let beganAt = Runtime.clock.wallTime()
+  /// When the comparison has begun, before any stop.
+  var beganAt = Runtime.clock.wallTime()
   /// The rows by day. Nil stands for the studies without a valid date.
   private(set) var rows: [Int?: Row] = [:]
   private(set) var gaps: [ListingGap] = []
@@ -68,6 +69,10 @@ struct Proof: Sendable {
   var listedAgainAt: Timestamp?
   private(set) var objectsByCause: [Difference.Cause: Int] = [:]
   private(set) var ownAnswers = 0
+  /// The number of objects whose contents equal those in the PACS.
+  private(set) var compared = 0
+  /// The number of those that the archive had in a former version.
+  private(set) var corrected = 0
   private var faults: [Entry] = []
   private var accepted: [Entry] = []
   private var erasedByDay: [Int?: Int] = [:]
@@ -102,6 +107,8 @@ struct Proof: Sendable {
             objects: outcome.readable),
           isComplete: outcome.faults.isEmpty))
       ownAnswers += outcome.ownAnswers
+      compared += outcome.compared
+      corrected += outcome.corrected
       for difference in outcome.differences { add(difference, of: outcome) }
     }
   }
@@ -127,7 +134,12 @@ struct Proof: Sendable {
   }
 
   var total: Row { rows.values.reduce(into: Row()) { $0.add($1) } }
-  var isComplete: Bool { interruption == nil && total.isComplete }
+
+  var verdict: ProofVerdict {
+    ProofVerdict(
+      hasFaults: interruption != nil || !total.isComplete,
+      comparesContents: request.comparesContents)
+  }
 
   /// The differences. Those that keep the archive from being complete come first.
   var entries: [Entry] {
@@ -137,11 +149,15 @@ struct Proof: Sendable {
     return faults + accepted + erased
   }
 
-  /// What no answer of the PACS can show, so that `isComplete` says nothing about it.
+  /// What the verdict says nothing about.
   var notCompared: [String] {
-    var items = [
-      "the bytes of the PACS's files: a correction of pixels that keeps the UIDs does not show",
+    let ofLists = [
+      "the contents of the files: a correction of pixels that keeps the UIDs does not show",
       "attributes that the PACS lists as empty, and all but these: \(ListedValues.all)",
+    ]
+    let ofContents = ["a change of contents after \(timeText(beganAt)) that no list shows"]
+    var items = request.comparesContents ? ofContents : ofLists
+    items += [
       "what the PACS does not show to this gateway",
       "what the PACS has got or changed after \(timeText(listedAgainAt ?? beganAt))",
     ]
@@ -151,14 +167,14 @@ struct Proof: Sendable {
           + " those without \(sweptKeys.map(\.name).joined(separator: " and ")), and those with"
           + " further empty values among more than \(listLimit) of one patient")
     }
-    if objectsByCause[.listedDifferently] != nil {
+    if objectsByCause[.listedDifferently] != nil, !request.comparesContents {
       items.append("the PACS's files of a series that it lists differently, except for one")
     }
     return items
   }
 
   var summary: String {
-    "\(pacs.title): \(isComplete ? "complete" : "not complete"), \(total.readable.objects) of"
+    "\(pacs.title): \(verdict.headline.lowercased()), \(total.readable.objects) of"
       + " \(total.listed.objects) objects"
   }
 
@@ -214,7 +230,9 @@ struct Proof: Sendable {
       .object(["date": .string(Self.date(gap.day)), "text": .string(gap.text)])
     }
     return [
-      "type": "proof", "format": 1, "complete": .bool(isComplete),
+      "type": "proof", "format": 1, "complete": .bool(verdict == .complete),
+      "verdict": .string(verdict.rawValue), "contents_compared": .bool(request.comparesContents),
+      "compared_objects": JSONValue(compared), "corrected_objects": JSONValue(corrected),
       "cluster": .string(gateway.cluster), "site": .string(gateway.site),
       "gateway": .string(gateway.node), "pacs": .string(pacs.title),
       "pacs_address": .string("\(pacs.address)"), "requested_by": .string(person),

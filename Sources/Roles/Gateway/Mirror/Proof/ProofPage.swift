@@ -1,4 +1,5 @@
 import Base
+import Cases
 
 /// A proof as a page to print. It needs no other file, and runs no script.
 struct ProofPage {
@@ -16,7 +17,7 @@ struct ProofPage {
     h1 { font-size: 1.6em; margin: 0 } h2 { font-size: 1.1em; margin: 1.6em 0 .4em }
     .verdict { border: 2px solid; border-radius: 4px; padding: .6em .9em; margin: 1em 0 }
     .verdict b { display: block; font-size: 1.25em }
-    .good { color: #14602e } .bad { color: #a31515 }
+    .good { color: #14602e } .partial { color: #7a4b00 } .bad { color: #a31515 }
     table { border-collapse: collapse; width: 100% } tr { break-inside: avoid }
     th, td { text-align: left; vertical-align: top; padding: .2em .8em .2em 0;
       border-bottom: 1px solid #ccc }
@@ -33,7 +34,8 @@ struct ProofPage {
   }
 
   var html: String {
-    let title = "Comparison of the PACS \(escaped(proof.pacs.title)) with the archive"
+    let subject = proof.request.comparesContents ? "the PACS" : "the lists of the PACS"
+    let title = "Comparison of \(subject) \(escaped(proof.pacs.title)) with the archive"
     return """
       <!doctype html>
       <html lang="en">
@@ -49,7 +51,7 @@ struct ProofPage {
       \(facts)
       \(counts)
       \(gaps)
-      <h2>Not compared, because the PACS's answers cannot show it</h2>
+      <h2>Not compared</h2>
       <ul>\(proof.notCompared.map { "<li>" + escaped($0) }.joined(separator: "\n"))</ul>
       \(differences)
       \(years)
@@ -65,18 +67,26 @@ struct ProofPage {
   }
 
   private var verdict: String {
-    guard proof.isComplete else {
-      return """
-        <p class="verdict bad"><b>Not complete</b>The archive may lack objects that the PACS has \
-        for this period. Do not switch the PACS off.</p>
-        """
-    }
     let exceptions = proof.entries.isEmpty ? "" : ", except for the accepted differences below"
-    return """
-      <p class="verdict good"><b>Complete</b>The archive has each object that the PACS has listed \
-      for this period, with the listed values\(exceptions). The PACS's own bytes were not \
-      compared.</p>
-      """
+    let has = "The archive has each object that the PACS has listed for this period"
+    let style: String
+    let text: String
+    switch proof.verdict {
+    case .complete:
+      style = "good"
+      text = "\(has), with the content that the PACS has sent\(exceptions)."
+    case .listsAgree:
+      style = "partial"
+      text =
+        "\(has), with the listed values\(exceptions). Other attributes and the pixels may differ."
+        + " Get a full proof before you switch the PACS off."
+    case .notComplete:
+      style = "bad"
+      text =
+        "The archive may lack objects or corrections that the PACS has for this period. Do not"
+        + " switch the PACS off."
+    }
+    return "<p class=\"verdict \(style)\"><b>\(proof.verdict.headline)</b>\(text)</p>"
   }
 
   private var facts: String {
@@ -104,6 +114,12 @@ struct ProofPage {
     let total = proof.total
     var rows = [("Listed by the PACS", total.listed), ("Here and readable", total.readable)].map {
       [$0] + [$1.studies, $1.series, $1.objects].map(Self.grouped)
+    }
+    if proof.request.comparesContents {
+      rows.append(["Contents compared", "", "", Self.grouped(proof.compared)])
+    }
+    if proof.corrected > 0 {
+      rows.append(["Corrected by this comparison", "", "", Self.grouped(proof.corrected)])
     }
     for cause in Difference.Cause.allCases {
       guard let count = proof.objectsByCause[cause], count > 0 else { continue }
@@ -158,7 +174,8 @@ struct ProofPage {
       [year] + [row.listed.studies, row.listed.objects, row.readable.objects].map(Self.grouped)
         + [row.isComplete ? "yes" : "<b class=\"bad\">no</b>"]
     }
-    let head = ["Year", "Studies", "Objects", "Readable", "Complete"]
+    let result = proof.request.comparesContents ? "Complete" : "Lists agree"
+    let head = ["Year", "Studies", "Objects", "Readable", result]
     return rows.isEmpty ? "" : "<h2>By year</h2>" + table(head, rows, class: "numbers")
   }
 
