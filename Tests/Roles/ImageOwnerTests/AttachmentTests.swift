@@ -83,6 +83,18 @@ import Testing
     #expect(!events.isEmpty && events.contains(.otherPerson) == correction.1)
   }
 
+  @Test func aSlipBetweenTwoStoredPatientsMayBeATwin() async throws {
+    let hanna = Person.anna.with([.patientName: "Albers^Hanna"])
+    for number in 1...3 { try await fixture.study(number, of: .anna) }
+    // The second study joins a patient who has only corrected ones.
+    for number in 1...2 { try await fixture.study(number, of: hanna) }
+    #expect(witness.take() == [.correction])
+    try await fixture.study(4, of: hanna)
+    try await fixture.study(5, of: .anna)
+    try await fixture.study(3, of: hanna)
+    #expect(witness.take() == [.otherPerson])
+  }
+
   @Test func aFirstPatientAndAnIdentificationAreCorrections() async throws {
     let picture = try await fixture.store(TestImages.png()).fileID
     try await fixture.label(.id(picture), ["patient": "7"])

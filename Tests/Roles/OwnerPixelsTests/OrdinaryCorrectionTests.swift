@@ -109,7 +109,7 @@ import Testing
     let otherID = "P-\(study.number)-\(step)"
     switch correction {
     case .familyName: study.family += "s"
-    case .givenName: study.given = study.given == "Anna" ? "Ana" : "Anna"
+    case .givenName: study.given += "h"
     case .description: study.values[.seriesDescription] = "Knee \(step)"
     case .accession: study.values[.accession] = "B\(study.number)-\(step)"
     case .mergeByPACS:

@@ -45,7 +45,8 @@ struct PassageFinder {
     // The files of a correction say best whether their study keeps its person.
     var events: [StudyID: StudyEvent] = [:]
     for way in replaced {
-      let found = event(of: way)
+      var found = event(of: way)
+      if found == .correction, try await passesBetweenTwins(way) { found = .otherPerson }
       passages.append(passage(way, found == .merge ? .correction : found))
       let study = way.from.study
       guard study == way.to.study, events[study] != .otherPerson else { continue }
@@ -153,6 +154,28 @@ struct PassageFinder {
     // The undo of a merge or of an identification brings no stranger either.
     guard forward == .otherPerson, isUndo else { return forward }
     return event(from: new, to: old, areCorrected: areCorrected)
+  }
+
+  /// Whether a slip in the given name takes files from one stored patient to another, and both have
+  /// studies of their own. These may be twins such as Lena and Lina.
+  private func passesBetweenTwins(_ way: Way) async throws -> Bool {
+    guard way.from.patient != way.to.patient, draft.before(.patient(way.to.patient)).version > 0
+    else { return false }
+    let old = PatientAlias(id: way.old.patient.id, of: way.old.dicom)
+    let new = PatientAlias(id: way.new.patient.id, of: way.new.dicom)
+    guard PatientMatch.mends(old, to: new),
+      !PatientMatch.provesPerson(
+        from: old, to: new, of: PatientRecord(aliases: [old]), joining: nil, isSole: true)
+    else { return false }
+    let register = PatientRegister(draft)
+    try await register.loadObjects(of: [way.from.patient, way.to.patient])
+    let corrected = register.objects(of: way.to.patient).filter {
+      PatientMatch.fits(PatientAlias(id: $0.common.patient.id, of: $0.common.dicom), old)
+    }
+    let passed = Set(corrected.map(\.lineage.study) + [way.from.study, way.to.study])
+    return [way.from.patient, way.to.patient].allSatisfy {
+      !register.studies(of: $0).isSubset(of: passed)
+    }
   }
 
   private func person(_ id: PatientID, _ row: PlainRow, _ files: FileMetadata) -> Person {

@@ -45,7 +45,11 @@ struct DoubtCarrier: AttachmentCarrier {
   func carry(_ attachments: [StudyAttachment], along passages: [Passage], in draft: Draft)
     async throws
   {
-    for passage in passages where passage.from.study != passage.to.study {
+    let leaving = passages.filter { $0.from.study != $0.to.study }
+    if leaving.isEmpty { return }
+    // A deleted row comes with no record, but the commit must state its version.
+    try await draft.load([], .samples, typed: leaving.map { RowName.doubts($0.from.study).id })
+    for passage in leaving {
       let study = passage.to.study
       draft.depend(on: .doubts(passage.from.study))
       // A doubt about statements goes where these go. Others may be answered by the new place.
