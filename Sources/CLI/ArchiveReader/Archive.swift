@@ -17,6 +17,8 @@ package final class Archive {
   /// The time at which the slaves received the last journal block that ``buildState()`` has
   /// restored, or the block's own time if that is unknown. It is nil before that function has run.
   package private(set) var endsAt: Timestamp?
+  /// The number of web tokens that the built state has ended.
+  package private(set) var endedTokens = 0
   let keys: KeyRing
   let index: RecordIndex
   let workFolder: String
@@ -75,7 +77,9 @@ package final class Archive {
   {
     var end = try index.explainingAbsence { try reader.end(keyStore, keys: keys) }
     endsAt = Timestamp(nonzero: end.arrival.milliseconds)
-    try others?.read(into: &keyStore, &end.decisions, findings)
+    for fact in try others?.read(into: &keyStore, &end.decisions, findings) ?? [] {
+      end.protections.add(fact, keys: keys)
+    }
     try prepareFolder(for: end, keeping: others)
     let staged = try StagedFacts(path: stateFolder + "/facts.sqlite", part: part)
     defer { staged.close() }
@@ -105,6 +109,7 @@ package final class Archive {
       try others?.settle(in: &keyStore, findings) { try !builder.erasureTable.isComplete($0) } ?? []
     if erasures.contains(where: { $0.order?.needsLevelTwo == true })
       || end.decisions.objections.contains(where: { $0.key?.rowKind == .typed })
+      || !end.protections.isEmpty
     {
       origin.format = max(origin.format, 2)
     }
@@ -114,10 +119,8 @@ package final class Archive {
     }
     try part == nil
       ? builder.finish(
-        staged, as: origin,
-        keeping: end.decisions.rows(for: builder, keys: keys, findings)
-          + builder.rowsEndingLinks(keys: keys, findings),
-        erasures: erasures, audit: audit, keys: keys
+        staged, as: origin, keeping: protectingRows(after: end, in: builder), erasures: erasures,
+        audit: audit, keys: keys
       ) { try restoreHeldUploads(after: end, in: builder) }
       : builder.indexFiles()
     if case let count = try builder.unusableFacts(), count > 0 {
@@ -131,6 +134,25 @@ package final class Archive {
       slaves: builder.slaveTable.roster().inUse.count, copies: Int(origin.copies),
       since: builder.lastRetirement())
     return builder.machine
+  }
+
+  /// Returns the rows that keep all later protections in force, and end all logins.
+  private func protectingRows(after end: JournalReader.End, in builder: StateBuilder) throws
+    -> [Fact]
+  {
+    var facts = end.decisions.objections
+    for name in try builder.sitesWithKeys() {
+      let site = RestoredSite(name, in: builder, keys: keys, findings)
+      let filings = try site.filings(end.decisions) {
+        try reader.forEachFact(in: end.laterBlocks, keys: keys, $0)
+      }
+      try site.keepObjections(end.decisions, of: filings)
+      try site.keep(end.protections, along: filings)
+      try site.endLogins()
+      endedTokens += site.endedTokens
+      facts += try end.decisions.extendedHolds(at: site, of: filings) + site.facts
+    }
+    return facts
   }
 
   private func restoreHeldUploads(after end: JournalReader.End, in builder: StateBuilder) throws {
@@ -150,7 +172,7 @@ package final class Archive {
     {
       // A new cluster has a root, and no journal yet.
     }
-    try others.read(into: &keyStore, &decisions, findings)
+    _ = try others.read(into: &keyStore, &decisions, findings)
     let later = keyStore.laterNumbers
     _ = try others.settle(in: &keyStore, findings) { later.contains($0.number) }
   }
@@ -161,7 +183,8 @@ package final class Archive {
   private func prepareFolder(for end: JournalReader.End, keeping others: ErasureSources?) throws {
     let origin = end.origin
     let orders = others == nil ? [] : keyStore.erasures.filter { !$0.isVoid }.compactMap(\.order)
-    let decisions = sha256(end.decisions.digest + orders.flatMap(\.signedBytes))
+    let later = end.decisions.digest + end.protections.digest
+    let decisions = sha256(later + orders.flatMap(\.signedBytes))
     let plan = Array(
       ("\(Build.version) \(origin.last.bytes.hex) \(origin.generation)"
         + " \(origin.highestSequence) \(decisions.hex)\n").utf8)

@@ -28,6 +28,7 @@ package final class ArchiveExport {
   private var listedFiles: [FileEntry] = []
   private var patients = PatientTable()
   private var retention = RetentionTables()
+  private var attachments = AttachmentTable()
   private var leftovers = LeftoverFiles()
 
   /// Exports each site of the archive to its own subfolder of `folder`.
@@ -72,6 +73,7 @@ package final class ArchiveExport {
       }
     }
     retention = try holdsAndRules()
+    attachments = try await readAttachments()
     listedIDs = Set(lists.flatMap(\.entries).compactMap { FileID($0.fileID) })
     try append(ExportManifest().bytes, to: ExportManifest.fileName)
     for (name, bytes) in SiteTables([], objections: objections, lists: []).texts {
@@ -89,10 +91,45 @@ package final class ArchiveExport {
     if let key = naming?.idKey { try KeptOutTable.write(keptOut(key: key), to: folder) }
     try FindingTable.write(savedFindings(), to: folder)
     try retention.write(to: folder)
+    try attachments.write(to: folder)
+    for problem in attachments.omissions { report(problem) }
     // The manifest comes last, and so shows that the export is complete.
     for name in tables.keys.sorted(by: { $1 == ExportManifest.fileName && $0 != $1 }) {
       try tables[name]?.commit()
     }
+  }
+
+  private func report(_ problem: String) {
+    walk.archive.findings.report("site \(site): \(problem)", ["site": .string(site)])
+  }
+
+  private func readAttachments() async throws -> AttachmentTable {
+    guard let naming else { return AttachmentTable() }
+    var parts: [CarriedPart] = []
+    let source = StateRows(walk: walk, site: site, naming: naming)
+    try await SiteAttachments(in: source) { parts.append($0) }.read()
+    return AttachmentTable(parts)
+  }
+
+  /// Returns the ids of the removed files of an object that a hold or a data set keeps.
+  private func keptFiles(of object: ObjectEntry) throws -> Set<[UInt8]> {
+    guard object.visibleFiles < object.keptFiles else { return [] }
+    let isHeld = try !walk.state.holdTable(of: site).ids(under: object.id.bytes).isEmpty
+    let ids = try walk.state.fileTable.files(of: object).filter { !$0.isVisible }.map(\.fileID)
+    return Set(
+      try ids.filter {
+        try (isHeld || attachments.filesOfSets.contains($0))
+          && !walk.state.fileTable.has($0, at: site)
+      })
+  }
+
+  private func write(_ file: FileWalk.File, to path: String) async throws {
+    if (try? Runtime.disk.digest(of: path).digest) != file.entry.metadata?.fileDigest {
+      let target = try AtomicFile(path)
+      try await file.read { try target.write($0) }
+      try target.commit()
+    }
+    leftovers.noteWritten(path)
   }
 
   private func holdsAndRules() throws -> RetentionTables {
@@ -147,9 +184,15 @@ package final class ArchiveExport {
     let headingBytes = manifest.bytes.count
     var written: [FileEntry] = []
     var row = CaseSummary(SeriesEntry())
-    let lost = try await walk.forEachFile(of: patient, at: site) { file in
+    var removed: [FileEntry] = []
+    let lost = try await walk.forEachFile(of: patient, at: site, andRemoved: keptFiles) { file in
       var entry = file.entry
       entry.namesFormerPatient = file.view.namesFormerPatient(by: naming)
+      if entry.removedAtMilliseconds > 0, let metadata = entry.metadata {
+        try Runtime.disk.createDirectories("\(folder)/\(AttachmentTable.removedFolder)")
+        try await write(file, to: "\(folder)/\(AttachmentTable.path(ofRemoved: metadata))")
+        return removed.append(entry)
+      }
       let isFirst = entry.seriesID != row.file.seriesID
       if isFirst {
         var central = entry
@@ -160,25 +203,27 @@ package final class ArchiveExport {
       let name = manifest.path(of: entry, in: row)
       let path = "\(folder)/\(name)"
       if isFirst { try Self.prepare(path.parentFolder) }
-      if (try? Runtime.disk.digest(of: path).digest) != entry.metadata?.fileDigest {
-        let target = try AtomicFile(path)
-        try await file.read { try target.write($0) }
-        try target.commit()
-      }
+      try await write(file, to: path)
       manifest.add(entry, in: row, path: name, problem: "")
       written.append(entry)
-      leftovers.noteWritten(path)
     }
-    for file in lost {
+    for file in lost where file.removedAtMilliseconds > 0 {
+      report("the removed file \(file.fileID.shortID) of a hold or a data set is lost")
+    }
+    for file in lost where file.removedAtMilliseconds == 0 {
       manifest.add(
         file, in: CaseSummary(SeriesEntry(central: file)), path: "", problem: file.problem)
     }
     listedFiles += written.filter { FileID($0.fileID).map(listedIDs.contains) == true }
     try await written.completeReports { try walk.text(ofReport: $0, at: site) }
+    try await removed.completeReports { try walk.text(ofReport: $0, at: site) }
     patients.add(written)
-    try retention.add(written) { [walk, site] in try walk.state.holdTable(of: site).ids(under: $0) }
+    let all = written + removed
+    attachments.add(all)
+    try retention.add(all) { [walk, site] in try walk.state.holdTable(of: site).ids(under: $0) }
     let own = SiteTables(
-      written, objections: written.contains(where: \.withheld) ? objections : [], lists: [])
+      written, removed: removed, objections: all.contains(where: \.withheld) ? objections : [],
+      lists: [])
     try append(Array(manifest.bytes[headingBytes...]), to: ExportManifest.fileName)
     try append(SiteTables.text(of: own.labelRows), to: SiteTables.labelFile)
     try append(SiteTables.text(of: own.withheldFileRows), to: SiteTables.objectionFile)

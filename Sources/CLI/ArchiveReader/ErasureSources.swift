@@ -23,11 +23,12 @@ package struct ErasureSources {
   package init() {}
 
   /// Adds the erasures of these sources to the key store, and the objections to `decisions`.
+  ///
+  /// - Returns: the protecting rows of the replaced state.
   func read(
     into keyStore: inout RestoredKeyStore, _ decisions: inout LaterDecisions, _ findings: Findings
-  )
-    throws
-  {
+  ) throws -> [Fact] {
+    var facts: [Fact] = []
     if let keyControl {
       do { try keyStore.takeErasures(ofStore: keyControl) } catch {
         findings.remark(
@@ -37,7 +38,8 @@ package struct ErasureSources {
     }
     if let state, Runtime.disk.exists(state) {
       do {
-        for fact in try LaterDecisions.facts(inStateAt: state) { decisions.add(fact, keyStore) }
+        facts = try LaterDecisions.facts(inStateAt: state, andRowsOf: LaterProtections.types)
+        for fact in facts { decisions.add(fact, keyStore) }
       } catch {
         findings.remark(
           "the present state cannot be read, so its objections are unknown (\(error))")
@@ -58,6 +60,7 @@ package struct ErasureSources {
             + " due again")
       }
     }
+    return facts
   }
 
   private static func files(at path: String) throws -> [String] {

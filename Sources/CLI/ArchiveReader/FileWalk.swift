@@ -96,16 +96,20 @@ struct FileWalk {
   /// Calls `body` for each file of a patient, series by series. If `body` throws a `DiskError`, the
   /// iteration ends; after any other error, the file counts as lost.
   ///
+  /// - Parameter wanted: returns the ids of the removed files of an object that `body` gets too.
   /// - Returns: the lost files.
   @discardableResult
-  func forEachFile(of patient: PatientID?, at site: String, _ body: (File) async throws -> Void)
-    async throws -> [FileEntry]
-  {
+  func forEachFile(
+    of patient: PatientID?, at site: String,
+    andRemoved wanted: (ObjectEntry) throws -> Set<[UInt8]> = { _ in [] },
+    _ body: (File) async throws -> Void
+  ) async throws -> [FileEntry] {
     var lost: [FileEntry] = []
     for id in try state.nameTable(of: site).objects(of: patient) {
       guard let entry = try state.objectTable.entry(id) else { continue }
+      let removed = try wanted(entry)
       let files = try state.reader(for: .owner(site: site)).requestedFiles(of: entry.id) {
-        isCheck || $0.isVisible
+        isCheck || $0.isVisible || removed.contains($0.fileID)
       }
       guard let object = files.first?.object else { continue }
       var outcome = Outcome()

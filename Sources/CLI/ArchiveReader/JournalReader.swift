@@ -14,6 +14,7 @@ struct JournalReader {
     var arrival: Timestamp
     /// The erasures and objections in the blocks after this end.
     var decisions: LaterDecisions
+    var protections: LaterProtections
     /// The pieces of the audit in the blocks after this end, the newest first.
     var audit: [AuditPiece]
     /// The authentic blocks that have arrived after the time limit, the oldest first.
@@ -138,6 +139,7 @@ struct JournalReader {
       skipped.highestSequence = max(skipped.highestSequence, name.sequence)
       for fact in block.facts where !hasArrived || isDeleted || block.continues {
         skipped.decisions.add(fact, keyStore, keys: keys)
+        skipped.protections.add(fact, keys: keys)
       }
       if !hasArrived {
         skipped.kept.formUnion(block.manifest)
@@ -191,7 +193,7 @@ struct JournalReader {
     origin.format = block.format
     return End(
       origin: origin, arrival: dates.arrival ?? Timestamp(milliseconds: block.atMilliseconds),
-      decisions: skipped.decisions, audit: skipped.audit,
+      decisions: skipped.decisions, protections: skipped.protections, audit: skipped.audit,
       laterBlocks: skipped.laterBlocks.reversed())
   }
 
@@ -264,7 +266,7 @@ struct JournalReader {
   {
     for name in blocks {
       try Task.checkCancellation()
-      findings.progress.show("looking for later uploads under a legal hold: block \(name.sequence)")
+      findings.progress.show("looking for later uploads and corrections: block \(name.sequence)")
       let block = try index.open(name) { BlockCipher.open($0, keys: keys) }?.value
       for fact in block?.facts ?? [] where fact.value != nil {
         try body(fact, fact.key ?? FactKey())
@@ -295,6 +297,7 @@ private struct SkippedBlocks {
   var laterFormat: UInt32 = 0
   var firstDeleted: (previous: [UInt8], dates: BlockDates)?
   var decisions = LaterDecisions()
+  var protections = LaterProtections()
   var audit: [AuditPiece] = []
   var laterBlocks: [BlockName] = []
 

@@ -5,30 +5,25 @@ import MasterState
 import Messages
 
 extension LaterDecisions {
-  /// Reports the later holds and rules. Returns further versions of holds, with the studies that
-  /// came under them only after the restored time, and so return to a patient without a hold.
-  func extendedHolds(for state: StateBuilder, keys: KeyRing, _ findings: Findings) throws -> [Fact]
-  {
-    var facts: [Fact] = []
-    for site in try state.sitesWithKeys() {
-      let table = state.rowTable(of: site)
-      var studiesByToken: [[UInt8]: [[UInt8]]] = [:]
-      for study in studies where study.site == site {
-        guard let restored = try table.present(study.name)?.facts else { continue }
-        for name in Set([study.patient] + study.consents)
-          .subtracting([restored.parent] + restored.consents)
-        {
-          studiesByToken[Holds.token(for: name), default: []].append(study.name.id)
-        }
+  /// Reports the later holds and rules. Returns further versions of holds, with the studies whose
+  /// pictures came under them only after the restored time, and so return to a place without one.
+  func extendedHolds(at restored: RestoredSite, of filings: [LaterFiling]) throws -> [Fact] {
+    var studiesByToken: [[UInt8]: [[UInt8]]] = [:]
+    for filing in filings {
+      guard let own = try restored.table.present(RowName(.study, filing.study))?.facts else {
+        continue
       }
-      for hold in try holds(at: site, in: state, findings) {
-        let tokens = hold.facts?.tokens ?? []
-        let missing = Set(tokens.flatMap { studiesByToken[$0] ?? [] })
-          .filter { !tokens.contains(Holds.token(for: $0)) }.inOrder
-        facts += hold.extended(by: missing, at: site, keys: keys, findings)
+      let later = Set([filing.laterStudy, filing.patient] + filing.consents)
+      for name in later.subtracting([filing.study, own.parent] + own.consents) {
+        studiesByToken[Holds.token(for: name), default: []].append(filing.study)
       }
     }
-    return facts
+    return try holds(at: restored.site, in: restored.state, restored.findings).flatMap { hold in
+      let tokens = hold.facts?.tokens ?? []
+      let missing = Set(tokens.flatMap { studiesByToken[$0] ?? [] })
+        .filter { !tokens.contains(Holds.token(for: $0)) }.inOrder
+      return hold.extended(by: missing, at: restored.site, keys: restored.keys, restored.findings)
+    }
   }
 
   /// Returns the holds that will be in force at a site, and reports those that the state lacks.

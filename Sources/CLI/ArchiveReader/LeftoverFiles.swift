@@ -1,4 +1,5 @@
 import Base
+import ClusterClient
 import Terminal
 
 /// Clears the folder of a site of the files that only an earlier run has written.
@@ -27,13 +28,14 @@ struct LeftoverFiles {
     var moved = 0
     func visit(_ root: String, _ relative: String = "", depth: Int = 0) throws {
       let folder = root + relative
-      if depth == Self.depth { try AtomicFile.removeTemporaryFiles(in: folder) }
+      let hasFiles = depth == Self.depth || relative == "/" + AttachmentTable.removedFolder
+      if hasFiles { try AtomicFile.removeTemporaryFiles(in: folder) }
       for name in try disk.names(in: folder) {
         let path = "\(folder)/\(name)"
         if written.contains(path.hashValue) { continue }
         if try disk.status(of: path, followingLinks: false)?.kind == .directory {
           if depth < Self.depth { try visit(root, "\(relative)/\(name)", depth: depth + 1) }
-        } else if depth == Self.depth, let digest = try? disk.digest(of: path).digest {
+        } else if hasFiles, let digest = try? disk.digest(of: path).digest {
           if try isErased(digest) {
             try disk.removeDurably(path)
             deleted += 1

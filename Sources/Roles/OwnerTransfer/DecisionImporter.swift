@@ -32,6 +32,11 @@ struct DecisionImporter: AttachmentImporter {
       tokens = [RowName.decision(series.bytes).id]
     case (.series, let series?, _):
       new.subject = series.bytes
+      if new.isRelease {
+        try await draft.load([series.bytes], .everything)
+        let copies = draft.found.objects(of: .series(series)).flatMap(draft.found.files(of:))
+        new.seenUntilMilliseconds = copies.map(\.storedAt.milliseconds).max() ?? 0
+      }
       name = .decision(new.subject)
     case (.device, _, let device?):
       new.subject = draft.naming.deviceID(device)

@@ -62,6 +62,8 @@ package enum StudyAttachment: CaseIterable, Sendable {
     // A set is frozen, so it keeps the very files that it has cited.
     case .placeInSet:
       event == .correction || event == .otherPerson ? .staysWithCopy : Self.statement(at: event)
+    // A release that a person has taken back must not return.
+    case .release where event == .restore: .stricterWins
     case .release: event == .correction ? .staysWithCopy : Self.statement(at: event)
     case .features, .pixelFindings, .pseudonymisedForm: Self.derived(at: event)
     }

@@ -10,4 +10,20 @@ extension ReviewDecision {
     if scope == .diagnosis, !result.isRelease { result.title = "" }
     return result
   }
+
+  /// Returns the decision that lets leave only what both this one and a later one do.
+  package func stricter(_ later: ReviewDecision) -> ReviewDecision {
+    var result = self
+    if isRelease, later.verdict != .releaseUnpainted {
+      result.verdict = later.isRelease ? .release : .unspecified
+    }
+    result.cleared = cleared.filter(later.cleared.contains)
+    result = result.protecting(like: later)
+    // A row has no room for more boxes.
+    if result.added.count > Self.maximumBoxes {
+      result.added = Array(result.added.prefix(Self.maximumBoxes))
+      result.verdict = .block
+    }
+    return result
+  }
 }

@@ -1,3 +1,4 @@
+import Base
 import Cases
 import Messages
 import SiteMessages
@@ -9,6 +10,11 @@ extension StudyDoubts: TypedValue {
 
   /// The most open doubts of a study, and the most decided ones.
   package static let maximumCount = 32
+
+  /// The token of each row that has an open doubt.
+  package static let openMark = rowType.mark(ofVersion: 0)
+
+  package var tokens: [[UInt8]] { open.isEmpty ? [] : [Self.openMark] }
 
   public static func change(from before: Self?, to after: Self?, by action: RowAction) -> String? {
     let old = before?.open ?? []
@@ -32,5 +38,11 @@ extension StudyDoubts: TypedValue {
     // A later import brings other files, whose protections nobody has waived.
     guard doubt.reason != .unfinishedImport, !decided.contains(doubt) else { return }
     decided = (decided + [doubt]).suffix(Self.maximumCount)
+  }
+}
+
+extension RowName {
+  package static func doubts(_ study: StudyID) -> RowName {
+    StudyDoubts.rowType.name(for: study.bytes)
   }
 }

@@ -5,10 +5,10 @@ import SiteClient
 import SiteMessages
 import Terminal
 
-/// Asks a site's daemons for all that its export has besides the visible files.
+/// Asks a site's owner for what its export has besides the visible files.
 extension SiteTables {
   /// - Parameter files: all visible files of the site.
-  package init(at site: Site, of files: [FileEntry]) async throws {
+  package init(at site: Site, of files: [FileEntry], lists: [CaseList]) async throws {
     var table = AttachmentTable(try await site.attachments())
     let holds = try await site.retention(.exportHolds(HoldExport())).holds
     var removed: [FileEntry] = []
@@ -24,11 +24,9 @@ extension SiteTables {
     }
     table.add(files + removed)
     let objections = try await site.objections()
-    let lists = try await site.allLists()
     self.init(files, removed: removed, objections: objections, lists: lists)
     attachments = table
     keptOut = try await site.keptOut()
-    findings = try await site.findings(after: nil).definitions
     retention = RetentionTables(holds: holds, rules: try await site.retention(.listRules).rules)
     retention.add(files + removed) { covered[$0] ?? [] }
   }

@@ -195,6 +195,9 @@ struct RestoreCommand: ToolCommand {
       results.append(
         "\(voter.node): state restored; start it"
           + (others.isEmpty ? "" : ", and let \(others) join with --initialize --join"))
+      if archive.endedTokens > 0 {
+        results.append("web tokens have ended: \(archive.endedTokens); make new ones")
+      }
     }
     return try archive.finish(saying: results)
   }

@@ -102,7 +102,9 @@ struct ExportCommand: ClusterCommand {
     if all {
       for role in [Role.uploader, .reader, .admin] { try cluster.require(role) }
       let files = try await site.allFiles()
-      tables = try await SiteTables(at: site, of: files)
+      tables = try await SiteTables(at: site, of: files, lists: site.allLists())
+      let findings = try await site.findings(after: nil).definitions
+      tables?.findings = findings
       export = Export(ofSite: files)
     } else {
       apart = try await filters.remarkOnApart(at: site, output)

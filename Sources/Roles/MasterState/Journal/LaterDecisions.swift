@@ -79,7 +79,11 @@ package struct LaterDecisions: Sendable {
 
   /// Reads the orders, the present consent rows, holds and rules, and the rows of withheld studies
   /// from the file of a stopped master's state.
-  package static func facts(inStateAt path: String) throws -> [Fact] {
+  ///
+  /// - Parameter types: the types of further rows to read.
+  package static func facts(inStateAt path: String, andRowsOf types: Set<UInt32> = []) throws
+    -> [Fact]
+  {
     let database = try Database(path: path)
     defer { database.close() }
     let orders = try database.all("SELECT body FROM orders", []) { $0.blob(0) }
@@ -92,13 +96,14 @@ package struct LaterDecisions: Sendable {
         AND replaced_at = 0
       """, [.number(RowKind.consent.rawValue), .number(RowKind.study.rawValue)]
     ) { (site: $0.text(0), body: $0.blob(1), time: $0.time(2)) }
-    if try database.level() >= ClusterLevel.ofTypedRows {
+    let hasTypes = try database.level() >= ClusterLevel.ofTypedRows
+    for key in [TypedRowIndex.Key.lasting] + types.sorted().map({ .type($0) }) where hasTypes {
       rows += try database.all(
         """
         SELECT site, body, written_at FROM rows WHERE replaced_at = 0 AND (site, kind, id) IN
           (SELECT site, ?, id FROM typed_keys
             WHERE site IN (SELECT site FROM key_usage) AND key = ?)
-        """, [.number(RowKind.typed.rawValue), .blob(TypedRowIndex.Key.lasting.bytes)]
+        """, [.number(RowKind.typed.rawValue), .blob(key.bytes)]
       ) { (site: $0.text(0), body: $0.blob(1), time: $0.time(2)) }
     }
     return try orders.map { Fact(value: .order(try database.decode($0))) }

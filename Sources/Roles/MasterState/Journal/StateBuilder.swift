@@ -104,18 +104,20 @@ package struct StateBuilder: StateTable {
   ///   - staged: The facts and blocks that the restore has read.
   ///   - origin: Says where the restored journal ends, and so where the masters continue it.
   ///   - later: Rows from after the restored time that the state must keep: objections, holds and
-  ///     rules.
+  ///     rules. It is evaluated when the state can find files.
   ///   - erasures: The erasures that the state must have, in order. Those that it lacks are carried
   ///     out, or only noted if they are void.
   ///   - audit: Pieces of the audit from after the restored time, which the state keeps too.
   ///   - keys: The cluster's keys. They give the version of the key that seals new blocks.
   ///   - addUploads: Adds later uploads, once the state has the rows of `later`.
   package func finish(
-    _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], erasures: [Erasure] = [],
-    audit: [AuditPiece] = [], keys: KeyRing, addUploads: () throws -> Void = {}
+    _ staged: StagedFacts, as origin: Origin, keeping later: @autoclosure () throws -> [Fact],
+    erasures: [Erasure] = [], audit: [AuditPiece] = [], keys: KeyRing,
+    addUploads: () throws -> Void = {}
   ) throws {
     guard try appliedIndex() == 0 else { return }
     try indexFiles()
+    let rows = try later()
     try database.begin()
     try takeBlocks(of: staged)
     try database.setMeta("generation", Int64(origin.generation))
@@ -130,10 +132,10 @@ package struct StateBuilder: StateTable {
     try Checkpoints(database: database).noteChange(at: Timestamp(milliseconds: time))
     var manifest = try BlockWriter(.manifest, for: command, in: database)
     try manifest.writeManifest()
-    for var fact in later {
+    for var fact in rows {
       fact.position = 0
       guard let key = fact.key, try insert(fact, key, staged) else { continue }
-      try objectTable.refresh(Set(nameTable(of: key.scope).objects(below: key.id).map(\.objectID)))
+      try objectTable.refresh(Set(nameTable(of: key.scope).matches(of: key.id).map(\.objectID)))
     }
     try addUploads()
     try blockTable.recordChanges(of: command)

@@ -17,16 +17,9 @@ extension Draft {
     var doubts = doubts(of: study)
     change(&doubts)
     guard doubts != self.doubts(of: study) else { return }
-    let mark = doubts.open.isEmpty ? [] : [Self.doubtfulStudyMark]
-    self[.doubts(study)].set(doubts, parent: .study(study), tokens: mark)
+    self[.doubts(study)].set(doubts, parent: .study(study), tokens: doubts.tokens)
   }
 
   /// The token of each row that has an open doubt.
-  package static let doubtfulStudyMark = StudyDoubts.rowType.mark(ofVersion: 0)
-}
-
-extension RowName {
-  package static func doubts(_ study: StudyID) -> RowName {
-    StudyDoubts.rowType.name(for: study.bytes)
-  }
+  package static let doubtfulStudyMark = StudyDoubts.openMark
 }

@@ -128,12 +128,6 @@ extension PlainRow {
 }
 
 extension RowName {
-  /// Returns the row that follows the decisions about a device, or with an empty id about
-  /// diagnoses.
-  package static func reviewWork(_ device: [UInt8]) -> RowName {
-    ReviewWork.rowType.name(for: device)
-  }
-
   static func unknownDiagnoses(in labels: RowName) -> RowName {
     UnknownDiagnoses.rowType.name(for: labels.id)
   }

@@ -7,38 +7,100 @@ import SiteRules
 /// The decisions of the review, with the values from which another cluster derives their ids.
 extension SiteAttachments {
   func readDecisions() async throws {
-    var ofSeries: [SeriesID: [RowName: ReviewDecision]] = [:]
-    var wide: [ReviewDecision] = []
+    var stored: [RowName: ReviewDecision] = [:]
+    var decided: Set<SeriesID> = []
     try await forEach(ReviewDecision.self) { decision, row in
-      if let series = SeriesID(row.facts.parent) {
-        ofSeries[series, default: [:]][row.name] = decision
-      } else if !decision.isEmpty {
-        wide.append(decision)
+      stored[row.name] = decision
+      if let series = SeriesID(row.facts.parent) { decided.insert(series) }
+    }
+    // A corrected copy has no row of its own, but borrows from these.
+    var kept: [KeptProtection] = []
+    try await forEach(KeptProtection.self) { row, _ in kept.append(row) }
+    let instances = kept.filter(\.protects).flatMap(\.pictures).map(\.instance)
+    decided.formUnion(try await source.series(withFiles: Array(Set(instances))))
+    var devices: [[UInt8]: ReviewDevice] = [:]
+    if !stored.isEmpty || !kept.isEmpty {
+      try await forEach(SeriesCheck.self) { check, row in
+        if let device = check.device { devices[source.naming.deviceID(device)] = device }
+        guard !check.borrowedDigest.isEmpty, let series = SeriesID(row.facts.parent) else { return }
+        decided.insert(series)
       }
     }
-    try await add(ofDevices: wide.filter { $0.scope == .device })
-    try await add(ofDiagnoses: wide.filter { $0.scope == .diagnosis })
-    for (series, rows) in ofSeries.sorted(by: { $0.key < $1.key }) {
-      try await add(rows[.decision(series.bytes)], of: series.bytes)
-      for file in try await source.files(of: series) {
-        let stored = rows[.decision(about: file, in: series)]
-        try await add(stored?.subject == file.fileID ? stored : stored?.forOtherCopy, of: file.fileID)
+    let all = stored.values.filter { !$0.isEmpty }
+    try await add(all.filter { $0.scope == .device }, ofDevices: devices)
+    try await add(ofDiagnoses: all.filter { $0.scope == .diagnosis })
+    var places: [[UInt8]: [Int]] = [:]
+    for (place, row) in kept.enumerated() {
+      for token in row.tokens { places[token, default: []].append(place) }
+    }
+    for series in decided.sorted() {
+      try await addDecisions(of: series, stored) { pictures in
+        Set(pictures.flatMap(\.tokens).flatMap { places[$0] ?? [] }).sorted().map { kept[$0] }
       }
     }
   }
 
+  /// Adds the decisions that hold for a series and its files, also the borrowed ones.
+  ///
+  /// - Parameter kept: returns the rows that name any of some pictures.
+  private func addDecisions(
+    of series: SeriesID, _ stored: [RowName: ReviewDecision],
+    kept: ([PictureName]) -> [KeptProtection]
+  ) async throws {
+    let files = try await source.files(of: series)
+    let checks = try await checks(of: series)
+    func finding(_ file: ObjectFile) -> FileFinding? {
+      FileID(file.fileID).flatMap { checks?.files[$0] }
+    }
+    let visible = files.filter { $0.removedAtMilliseconds == 0 }
+    let names = files.map { PictureName($0, finding($0)) }
+    let decisions = SeriesDecisions(
+      of: series, pictures: visible.map { PictureName($0, finding($0)) }, removed: names,
+      check: checks?.check, device: checks?.check.device.map(source.naming.deviceID) ?? [],
+      kept: kept(names)
+    ) { stored[$0] }
+    var whole = decisions.ofSeries
+    let verdict = whole?.verdict ?? .unspecified
+    // A release covers no later file, and the times of files do not move.
+    let isPartial =
+      whole?.isRelease == true && whole?.seenUntilMilliseconds != 0
+      && visible.contains { file in
+        finding(file)?.needsNoCheck != true
+          && decisions.ofFile(file, finding(file))?.verdict != .block
+      }
+    if isPartial { whole?.verdict = .unspecified }
+    try await add(whole, of: series.bytes)
+    for file in files {
+      var own = decisions.ofFile(file, finding(file)) ?? ReviewDecision(scope: .file)
+      if isPartial, own.verdict == .unspecified, finding(file)?.needsNoCheck == true {
+        own.verdict = verdict
+      }
+      try await add(own, of: file.fileID)
+    }
+  }
+
+  private func checks(of series: SeriesID) async throws -> CheckedPixels? {
+    guard let check = try await source.row(.check(series)).value(SeriesCheck.self) else {
+      return nil
+    }
+    var pages: [[UInt8]] = []
+    for name in check.pageNames(of: series) {
+      pages.append(try await source.row(name).typedValue ?? [])
+    }
+    return CheckedPixels(check, pages: pages)
+  }
+
   private func add(_ decision: ReviewDecision?, of subject: [UInt8]) async throws {
-    guard let decision, !decision.isEmpty else { return }
+    guard let decision, decision.protects || decision.isRelease || !decision.cleared.isEmpty else {
+      return
+    }
     try await add(.decision(CarriedDecision(of: decision)), of: [subject])
   }
 
   /// Only the checks of its series say which device an id means.
-  private func add(ofDevices decisions: [ReviewDecision]) async throws {
-    if decisions.isEmpty { return }
-    var devices: [[UInt8]: ReviewDevice] = [:]
-    try await forEach(SeriesCheck.self) { check, _ in
-      if let device = check.device { devices[source.naming.deviceID(device)] = device }
-    }
+  private func add(_ decisions: [ReviewDecision], ofDevices devices: [[UInt8]: ReviewDevice])
+    async throws
+  {
     for decision in decisions {
       var carried = CarriedDecision(of: decision)
       carried.device = devices[decision.subject]

@@ -114,6 +114,12 @@ extension ReviewDecision: TypedValue {
 }
 
 extension RowName {
+  /// Returns the row that follows the decisions about a device, or with an empty id about
+  /// diagnoses.
+  package static func reviewWork(_ device: [UInt8]) -> RowName {
+    ReviewWork.rowType.name(for: device)
+  }
+
   /// Returns the row of the decision about a series, a device or a diagnosis.
   package static func decision(_ subject: [UInt8]) -> RowName {
     ReviewDecision.rowType.name(for: subject)
