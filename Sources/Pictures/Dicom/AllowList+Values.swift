@@ -11,7 +11,12 @@ extension AllowList {
   private static let identifiers: Set<UInt32> = [0x0020_9056, 0x0048_0106]
   /// Image Type, Frame Type and Scan Options, into which devices write what they like.
   private static let openCodes: Set<UInt32> = [0x0008_0008, 0x0008_9007, 0x0018_0022]
-  private static let frameType = DicomTag(0x0008, 0x9007, .cs)
+  /// The code strings that may be empty, or have empty places, unless the object is enhanced: Image
+  /// Type, Scan Options, positions, orientation, laterality, and the flags for text and faces.
+  private static let optionalCodes: Set<UInt32> = [
+    0x0008_0008, 0x0018_0022, 0x0018_5100, 0x0018_5101, 0x0020_0020, 0x0020_0060, 0x0028_0301,
+    0x0028_0302,
+  ]
   private static let patientOrientation = DicomTag(0x0020, 0x0020, .cs)
   private static let acquisitionNumber = DicomTag(0x0020, 0x0012, .is)
   private static let protocolName = DicomTag(0x0018, 0x1030, .lo)
@@ -58,15 +63,14 @@ extension AllowList {
   /// Returns the values of a code string, each in its place. Returns nil if the bytes are no code
   /// string.
   ///
-  /// An unknown value gets a placeholder, because many code strings must have a value. It becomes
-  /// empty only in the lists whose places may be empty.
+  /// An unknown value gets a placeholder, because many code strings must have a value.
   func clean(codes bytes: ArraySlice<UInt8>, _ tag: DicomTag, in set: DataSet) -> String? {
     let bytes = bytes.unpadded
     guard bytes.count <= 1024,
       bytes.allSatisfy({ $0.isCapital || $0.isDigit || " _-/\\".utf8.contains($0) })
     else { return nil }
     let isOpen = Self.openCodes.contains(tag.number)
-    let mayBeEmpty = isOpen && tag != Self.frameType && !set.isEnhanced
+    let mayBeEmpty = Self.optionalCodes.contains(tag.number) && !set.isEnhanced
     let unknown = mayBeEmpty ? "" : tag == .modality ? "OT" : Self.removed
     let parts = bytes.split(separator: 0x5C, omittingEmptySubsequences: false)
     let codes = parts.map { code -> String in

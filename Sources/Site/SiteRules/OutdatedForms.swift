@@ -15,5 +15,5 @@ extension FormsRenewed: TypedValue {
 
   /// The token of a series without outdated forms, and without a check that has misread its
   /// colours. A new series has it in its derived row.
-  package static let mark = rowType.mark(ofVersion: 2)
+  package static let mark = rowType.mark(ofVersion: Int(Pseudonymiser.rules) + 1)
 }

@@ -161,7 +161,8 @@ struct GetCommand: ClusterCommand {
       output.emit(line)
     }
     progress.end()
-    for file in files {
+    let arrived = Set(written)
+    for file in files where arrived.contains(file.fileID) {
       Self.remark(onDamageOf: file.metadata, named: file.fileID.shortID, output)
     }
     output.fail(items: failures)

@@ -185,7 +185,7 @@ package struct SeriesListing {
       if own.isEmpty { unknown += 1 }
       guard unknown <= CatalogueView.maximumNamed + seen.count else {
         throw RPCError(
-          .invalidArgument, "most of the ids name nothing; check that they are of this archive")
+          .invalidArgument, "over 1000 ids name nothing; check that they are of this archive")
       }
       rows += own.filter { seen.insert($0.number).inserted || subject.level == .file }
       if rows.count >= CatalogueView.pageRows { try await add(exchange(&rows, with: [])) }

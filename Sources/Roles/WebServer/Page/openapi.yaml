@@ -586,7 +586,7 @@ paths:
     post:
       operationId: reviewQuality
       summary: Rank series by how likely their labels or files are wrong
-      description: It needs the role reader or researcher, and takes at most 50,000 series. It gets 400 if most of over 1,000 ids name nothing. Nothing is changed.
+      description: It needs the role reader or researcher, and takes at most 50,000 series. Over 1,000 ids that name nothing can give 400. Nothing is changed.
       parameters:
         [*text, *find, *verdict, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable,
