@@ -3,12 +3,15 @@ import Cases
 import ImagePipeline
 import Messages
 import OwnerCore
+import RPC
 import SiteMessages
 import SiteRules
 
 /// Shows the former reports that legal holds keep, also after the masters' history has expired.
 struct HeldVersions {
   let draft: Draft
+  /// The page and the HTTP API show nothing of a withheld patient.
+  private var isForWeb: Bool { draft.context.standIn != nil }
 
   /// Returns an entry with the whole text of each selected report.
   ///
@@ -20,7 +23,7 @@ struct HeldVersions {
     var rows: [KeptRow] = []
     if selection.target != nil {
       rows = try await self.rows(of: subjects)
-    } else if selection.latestCommands == 0 {
+    } else if selection.latestCommands == 0, !isForWeb {
       try await draft.owner.forEachPage(ofType: KeptStatements.rowType, draft.context) {
         page, cipher in
         rows += page.compactMap { try? cipher.open($0) }.compactMap { KeptRow($0) }
@@ -45,10 +48,17 @@ struct HeldVersions {
   /// Returns the rows of these subjects, and of the levels above and below them.
   private func rows(of subjects: [Subject]) async throws -> [KeptRow] {
     let lineages = subjects.flatMap(draft.found.objects(of:)).map(\.lineage)
+      .filter { !isForWeb || !draft.isWithheld($0.study) }
     let anchors = Set(lineages.flatMap { [Subject.patient($0.patient), .study($0.study)] })
-    let patients = subjects.filter { $0.level == .patient }.map(\.bytes)
-    return try await draft.keptRows(under: anchors.map(\.bytes)).filter {
-      anchors.contains($0.anchor) || patients.contains($0.value.patientID)
+    let register = PatientRegister(draft)
+    let patients = subjects.compactMap(\.patientID)
+    let own = patients.flatMap { [$0.bytes] + (register[$0]?.formerIDs ?? []) }
+    return try await draft.keptRows(under: anchors.map(\.bytes) + own).filter { kept in
+      let isBelow = anchors.contains(kept.anchor)
+      if patients.isEmpty { return isBelow }
+      // A patient's history has the reports on that person, wherever their studies are.
+      if own.contains(kept.value.patientID) { return isBelow || !isForWeb }
+      return isBelow && kept.value.aliases.isEmpty
     }
   }
 }

@@ -57,6 +57,18 @@ import Testing
     #expect(try await fixture.heldTexts() == [])
     try await fixture.result("", status: "W", date: "20260202")
     #expect(try await fixture.heldTexts() == ["No fracture."])
+    let his = try await fixture.patient(study.studyID).patientID
+    #expect(try await fixture.heldTexts(of: his) == [])
+  }
+
+  @Test func thePageGetsNoHeldReportOfAWithheldPatient() async throws {
+    try await fixture.hold(.patient("100"))
+    try await fixture.result("No fracture.")
+    try await fixture.result("", status: "W", date: "20260202")
+    let page = try fixture.called(by: .web, "web-1")
+    #expect(try await page.heldTexts(of: study.studyID) == ["No fracture."])
+    try await fixture.withhold("100")
+    #expect(try await page.heldTexts(of: study.studyID) == [])
   }
 
   @Test func theHistorySaysThatAResultHasNoCode() async throws {

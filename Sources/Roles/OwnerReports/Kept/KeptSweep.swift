@@ -52,13 +52,20 @@ struct KeptSweep: Sendable {
     let rows = names.compactMap { KeptRow(draft[$0]) }
     draft.erased.ask(for: rows.map(\.value.patientID))
     try await draft.load([], .samples)
-    let held = rows.filter { $0.value.state == .held }
-    let holds = try await draft.holds(under: held.map(\.anchor.bytes))
+    let asked = rows.filter {
+      $0.value.state == .held || draft.erased[$0.value.patientID].erasure > 0
+    }
+    let holds = try await draft.holds(under: asked.map(\.anchor.bytes))
     let ledger = StatementLedger(draft: draft)
     var anchors: Set<Subject> = []
     var count = 0
     for kept in rows {
-      let isErased = draft.erased[kept.value.patientID].erasure > 0
+      let order = draft.erased[kept.value.patientID]
+      // Masters refuse no order for these rows, so an earlier hold puts their erasure off.
+      let isPutOff = (holds[kept.anchor.bytes] ?? []).contains {
+        $0.placedAtMilliseconds <= order.erasedAtMilliseconds
+      }
+      let isErased = order.erasure > 0 && !isPutOff
       if isErased || kept.value.state == .ended && versions[kept.name] == 1 {
         draft[kept.name].delete()
         draft[kept.name].facts.hasNoHistory = true
