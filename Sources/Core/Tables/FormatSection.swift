@@ -105,13 +105,14 @@ struct FormatSection {
   /// Whether the literals belong to the value, as in `"A"000000`, and are no unit or currency.
   private var isCode: Bool {
     let whole = marks.prefix { $0 != "." }
-    if literals[0].contains(where: { $0.isLetter || $0.isNumber }) { return true }
+    let hasZeros = whole.count(where: { $0 == "0" }) > 1
+    let isAmount = literals[0].last == " " && marks.contains(".") && !hasZeros
+    if literals[0].contains(where: { $0.isLetter || $0.isNumber }) { return !isAmount }
     // Blanks in a format such as `# ##0` only group thousands.
     let inner = literals.dropFirst().dropLast().joined()
     if inner.contains(where: { !$0.isWhitespace || !whole.contains("#") }) { return true }
     let suffix = literals[literals.count - 1]
     let isUnit = suffix.contains { $0.isLowercase || " °".contains($0) } && suffix.first != "-"
-    let hasZeros = whole.count(where: { $0 == "0" }) > 1
     return suffix.contains { $0.isLetter || $0.isNumber } && (hasZeros || !isUnit)
   }
 

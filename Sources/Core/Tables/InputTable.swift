@@ -185,7 +185,9 @@ public struct InputTable: Sequence {
     }
     // Some programs end each row with a separator, except the titles.
     if let ragged, widths.count > 1 { throw mismatch(in: ragged) }
-    if endsInsideLine, let last = previous, last.fields.count < named, !last.isNote {
+    // If an earlier row is short too, the writer omits empty cells.
+    let isCut = endsInsideLine && (shortRow == nil || shortRow?.line == previous?.line)
+    if isCut, let last = previous, last.fields.count < named, !last.isNote {
       throw TableError(
         line: last.line,
         "the last row has \(last.cellCount) of \(titles.count) and no line end, so the file may be"

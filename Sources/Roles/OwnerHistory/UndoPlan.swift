@@ -64,8 +64,8 @@ struct UndoPlan {
     let ticket = open.ticket ?? ImportTicket()
     let selection = ChangeSelection(
       commandDigits: ticket.command.hex, sinceMilliseconds: open.beganAtMilliseconds)
-    let (_, report) = try await run(selection, digest: nil, of: ticket, at: owner, context)
-    return report.entries.allSatisfy { $0.obstacle.isEmpty }
+    let (reply, report) = try await run(selection, digest: nil, of: ticket, at: owner, context)
+    return reply.undoDays > 0 && report.entries.allSatisfy { $0.obstacle.isEmpty }
   }
 
   /// Plans an undo, and carries it out if it has this digest, or if `digest` is nil.

@@ -57,8 +57,8 @@ func cells(of file: [UInt8], _ options: InputTable.Options = .init()) throws(Tab
   }
 
   @Test func aRowMayLackItsEmptyLastCells() throws {
-    let rows = try cells(of: Array("id;a;b\n1;1,5\n2;y\n3\n4;x;y".utf8)).dropFirst()
-    #expect(Array(rows) == [["1", "1,5", ""], ["2", "y", ""], ["3", "", ""], ["4", "x", "y"]])
+    let rows = try cells(of: Array("id;a;b\n1;1,5\n2;y\n3\n4;x".utf8)).dropFirst()
+    #expect(Array(rows) == [["1", "1,5", ""], ["2", "y", ""], ["3", "", ""], ["4", "x", ""]])
   }
 
   @Test func randomCellsSurviveWritingAndReading() throws {

@@ -223,10 +223,7 @@ struct LabelCommand: ClusterCommand {
       }
     } catch let interruption as LabelImport.Interruption {
       var failure = CommandFailure(interruption.cause, during: "importing")
-      failure.advice =
-        interruption.isUndone
-        ? "the import was taken back, so nothing has changed"
-        : "the owner takes back an unfinished import by itself; run the command again"
+      failure.advice = interruption.advice
       // After Ctrl-C no failure is printed.
       if Task.isCancelled { output.remark(failure.advice) }
       throw failure

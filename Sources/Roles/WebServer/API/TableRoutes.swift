@@ -178,10 +178,8 @@ struct TableRoutes {
     let interruption = error as? LabelImport.Interruption
     var line = Problem(interruption?.cause ?? error).json
     line["type"] = "problem"
-    line["advice"] = .string(
-      interruption?.isUndone == false
-        ? "The archive takes back an unfinished import by itself. Import the file again."
-        : "Nothing was changed.")
+    let advice = interruption?.advice ?? "nothing was changed"
+    line["advice"] = .string("\(advice.prefix(1).uppercased())\(advice.dropFirst()).")
     return line
   }
 }

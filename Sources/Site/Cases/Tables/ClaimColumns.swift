@@ -8,14 +8,15 @@ import Tables
 struct ClaimColumns {
   private enum Kind { case studyDate, birthDate, name }
 
-  /// The kinds by their titles, of which only letters and digits count.
-  private static let kinds: [Substring: Kind] = [
-    Kind.birthDate: "birthdate dateofbirth dob birthday born patientbirthdate patientsbirthdate"
+  /// The titles of each kind. Only the letters and digits of a title count.
+  private static let knownTitles: [Kind: String] = [
+    .birthDate: "birthdate dateofbirth dob birthday born patientbirthdate patientsbirthdate"
       + " patientdob birthyear yearofbirth geburtsdatum gebdatum gebdat geburtstag geboren",
     .name: "name patientname patientsname patname fullname lastname surname familyname firstname"
       + " givenname forename patientlastname patientfirstname patientenname nachname vorname"
       + " familienname",
-  ].reduce(into: [:]) { all, kind in
+  ]
+  private static let kinds: [Substring: Kind] = knownTitles.reduce(into: [:]) { all, kind in
     for title in kind.value.split(separator: " ") { all[title] = kind.key }
   }
 

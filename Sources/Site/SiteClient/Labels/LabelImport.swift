@@ -21,8 +21,18 @@ package struct LabelImport: Sendable {
   /// The import has failed after its first change.
   package struct Interruption: Error {
     package let cause: any Error
-    /// Whether the archive is as it was before the import.
-    package let isUndone: Bool
+    /// Whether the archive is as it was before the import, or nil if the owner has not answered.
+    package let isUndone: Bool?
+
+    /// Says what has become of the import.
+    package var advice: String {
+      guard let isUndone else {
+        return "the owner takes back an unfinished import by itself; import the file again"
+      }
+      return isUndone
+        ? "the import was taken back, so nothing has changed"
+        : "some rows may be imported; import the file again, or look at the history"
+    }
   }
 
   /// The calls with which the owner keeps the changes of an import together.
@@ -99,7 +109,7 @@ package struct LabelImport: Sendable {
       return outcomes
     } catch {
       // The undo must run although the caller may be cancelled.
-      let undoing = Task { [transaction] in (try? await transaction.abandon()) == true }
+      let undoing = Task { [transaction] in try? await transaction.abandon() }
       throw Interruption(cause: error, isUndone: await undoing.value)
     }
   }
