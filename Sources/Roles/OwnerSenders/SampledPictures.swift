@@ -74,14 +74,16 @@ extension RowName {
 }
 
 /// Samples the files of a gateway in their own commit. A PACS may refile them before a comparison
-/// has seen them.
+/// has seen them. An import brings such files too.
 struct SamplingRule: CommitRule {
   func typedNames(forStoring file: FileMetadata, in series: SeriesID, _ naming: SiteNaming)
     -> [[UInt8]]
   { file.dicom == nil ? [] : [RowName.samples(series).id] }
 
   func add(_ files: [PreparedFile], to series: SeriesID, replacing replaced: Int, in draft: Draft) {
-    guard draft.context.isFromGateway, files.first?.metadata.dicom != nil else { return }
+    guard let first = files.first?.metadata, first.dicom != nil,
+      draft.context.isFromGateway || first.hasNameOfGateway
+    else { return }
     draft.sample(
       files.map(\.identity), of: series, isWhole: draft.found.counts(series.bytes).files == 0)
   }
@@ -102,7 +104,7 @@ extension Backfill {
       try await draft.load(row: .samples(series))
       let firsts = draft.found.objects(of: subject).compactMap { draft.visibleFiles(of: $0).first }
       var files: [FileIdentity?] = []
-      if try await draft.describe(firsts).contains(where: { $0.file.isOfGateway }) {
+      if try await draft.describe(firsts).contains(where: { $0.file.metadata.hasNameOfGateway }) {
         try await draft.load([series.bytes], .everything)
         files = try await draft.describe(draft.visibleFiles(of: subject)).map(\.file.identity)
       }
@@ -110,10 +112,10 @@ extension Backfill {
     })
 }
 
-extension OpenedFile {
+extension FileMetadata {
   /// Whether the file has a name that only a gateway gives: a hash of its instance UID.
-  fileprivate var isOfGateway: Bool {
-    let uid = metadata.dicom?.instanceUid ?? ""
-    return metadata.fileName == Array(sha256(Array(uid.utf8)).prefix(16)).hex + ".dcm"
+  fileprivate var hasNameOfGateway: Bool {
+    let uid = dicom?.instanceUid ?? ""
+    return fileName == Array(sha256(Array(uid.utf8)).prefix(16)).hex + ".dcm"
   }
 }

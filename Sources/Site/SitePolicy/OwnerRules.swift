@@ -50,7 +50,7 @@ extension MethodRule {
     .init(ImageOwnerMethods.finishImport, [.uploader], .init("finished an import", .updated)),
     .init(ImageOwnerMethods.checkBarred, [.uploader, .gateway], .init("checked", .query)),
     .init(ImageOwnerMethods.compareStudies, [.uploader, .gateway], .init("checked", .query)),
-    .init(ImageOwnerMethods.doubtRefiled, [.gateway], .init("checked", .query)),
+    .init(ImageOwnerMethods.doubtRefiled, [.gateway], .init("checked", .updated)),
     .init(ImageOwnerMethods.checkSpool, [.gateway], .init("checked", .query)),
     .init(ImageOwnerMethods.getBucketLag, [.uploader, .gateway], isRoutine: true),
     .init(

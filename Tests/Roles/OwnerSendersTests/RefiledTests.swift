@@ -136,12 +136,18 @@ import Testing
     #expect(try await twins(of: listed(2), at: "RESEARCH") == [])
   }
 
-  @Test func aJobSamplesWhatGatewaysHaveStoredBefore() async throws {
+  @Test(arguments: [false, true])
+  func theImportedAndTheFormerFilesOfAGatewayAreSampled(isFormer: Bool) async throws {
     let name = Array(sha256(Array("1.2.3.101".utf8)).prefix(16)).hex + ".dcm"
-    try await fixture.store(all: files(1, of: .anna, shades: [1]), name: name)
+    let file = files(1, of: .anna, shades: [1])
+    if isFormer {
+      try await fixture.network.site().put(TestObject(file, name: name))
+    } else {
+      try await fixture.store(all: file, name: name)
+    }
     try await fixture.store(all: files(3, of: clara, shades: [1]))
     try await gateway.store(all: files(2, of: .bernd, shades: [1]))
-    #expect(try await fixture.pass("samples") == 0)
+    if isFormer { #expect(try await fixture.pass("samples") == 0) }
     #expect(try await twins(of: listed(2)) == ["1.8.1"])
   }
 

@@ -12,9 +12,12 @@ struct Suspicion: Sendable {
   /// A number that changes with the study's listing and with the number of its stored files.
   let mark: Int
 
+  /// The owner takes 16 studies in a call.
+  private static let maximumTwins = 15
+
   init(of study: String, twins: [String], mark: Int = 0) {
     self.study = study
-    self.twins = twins
+    self.twins = Array(twins.prefix(Self.maximumTwins))
     self.mark = mark
   }
 }
@@ -29,7 +32,11 @@ extension Comparison {
     var doubted: [String] = []
     try await PACSLink.with(remote, hours: hours) { link in
       for suspicion in suspicions where isDue(suspicion) {
-        let studies = try await remains(of: suspicion, over: link)
+        var studies: [ListedStudy] = []
+        do { studies = try await remains(of: suspicion, over: link) } catch {
+          // One study on which a PACS fails must not stop the others.
+          guard RemotePACS.isFaultOfAnswer(error), !Task.isCancelled else { throw error }
+        }
         if studies.isEmpty { continue }
         doubted += try await remote.context.site.doubtRefiled(among: studies)
       }

@@ -155,7 +155,10 @@ struct Proof: Sendable {
       "the contents of the files: a correction of pixels that keeps the UIDs does not show",
       "attributes that the PACS lists as empty, and all but these: \(ListedValues.all)",
     ]
-    let ofContents = ["a change of contents after \(timeText(beganAt)) that no list shows"]
+    let ofContents = [
+      "a change of contents after \(timeText(beganAt)) that no list shows",
+      "the exact pixels, if the PACS sends a lossy or damaged copy of a better stored file",
+    ]
     var items = request.comparesContents ? ofContents : ofLists
     items += [
       "what the PACS does not show to this gateway",
