@@ -3,6 +3,7 @@ import Cases
 import ImagePipeline
 import Messages
 import SQLite
+import SiteMessages
 import Words
 
 /// The table `reports`. Each object of a study may carry the same report. It is stored once, and
@@ -39,6 +40,8 @@ final class StudyReports {
     let own = view.labelledFiles.map { FileID($0.fileID) }
     var hashes: [Int64] = []
     for label in ((own.count < view.visibleFiles ? [nil] : []) + own).flatMap(view.reports) {
+      // A document that names another person must not pass for the report of this study.
+      if label.isTextOfFile, view.misnaming == .values { continue }
       let whole = longTexts[label.textKey]
       let edition = label.edition ?? ReportEdition()
       let name = whole == nil ? label.value : label.textKey.hex

@@ -355,10 +355,3 @@ struct UndoPlan {
     draft.set(restored, removed: false)
   }
 }
-
-extension CallContext {
-  /// Whether the caller may see originals and change data.
-  var mayReview: Bool {
-    caller.map { $0.roles.contains(.reader) && $0.roles.contains(.uploader) } == true
-  }
-}

@@ -14,12 +14,16 @@ struct DoubtfulStudies {
 
   /// Returns the patient of each study in doubt that is not removed. The cost grows only with the
   /// number of doubts.
-  func all() async throws -> [StudyID: PatientID] {
-    let studies = try await marked()
-    try await draft.load(studies.map(\.bytes), .samples)
+  ///
+  /// - Parameter limit: the number of patients after which it may stop, or 0.
+  func all(limit: Int = 0) async throws -> [StudyID: PatientID] {
     var patients: [StudyID: PatientID] = [:]
-    for study in studies where draft.found.counts(study.bytes).files > 0 {
-      patients[study] = draft.found.objects(of: .study(study)).first?.lineage.patient
+    for studies in try await marked().parts(of: RowLimits.targets) {
+      if limit > 0, Set(patients.values).count >= limit { break }
+      try await draft.load(studies.map(\.bytes), .samples)
+      for study in studies where draft.found.counts(study.bytes).files > 0 {
+        patients[study] = draft.found.objects(of: .study(study)).first?.lineage.patient
+      }
     }
     return patients
   }
@@ -43,6 +47,10 @@ struct DoubtfulStudies {
     var outcome = TargetOutcome(counts: SubjectCounts(studies: UInt64(studies.count)))
     for study in studies {
       for doubt in draft.doubts(of: study).open where doubt.reason.answers.contains(act) {
+        let isAboutPixels = doubt.reason == .lostProtection || doubt.reason == .unfinishedImport
+        guard !isAboutPixels || draft.context.mayReview else {
+          throw RPCError(.permissionDenied, "this decision needs the roles uploader and reader")
+        }
         if act == .confirmStudies {
           try await draft.editDoubts(of: study) { $0.confirm(doubt) }
         } else {
@@ -73,10 +81,12 @@ struct DoubtfulStudies {
       throw RPCError(.invalidArgument, "name one study")
     }
     call.context.audit(files: [study.bytes])
-    for doubt in draft.doubts(of: study).open {
+    let open = draft.doubts(of: study).open.filter { owner.handler(for: $0) != nil }
+    for doubt in open {
       guard let handler = owner.handler(for: doubt) else { continue }
+      let about = open.count > 1 ? "about the patient \(doubt.otherPatient.shortID), " : ""
       for text in try await handler.waiting(for: doubt, of: study, in: draft) {
-        try await call.send(ReportText(text: text))
+        try await call.send(ReportText(text: about + text))
       }
     }
   }

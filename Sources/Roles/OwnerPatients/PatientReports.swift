@@ -43,7 +43,8 @@ struct PatientReports {
     switch request.selection {
     case .doubtful:
       try await draft.load([], .samples, typed: [PatientRegister.doubtMark])
-      let patients = try await DoubtfulStudies(draft: draft).all().values
+      let limit = request.after.isEmpty ? Int(request.limit) : 0
+      let patients = try await DoubtfulStudies(draft: draft).all(limit: limit).values
       withDoubtfulStudies = Set(patients.map(register.survivor))
       return withDoubtfulStudies.union(register.holders(of: PatientRegister.doubtMark)).sorted()
         .filter { request.after.lexicographicallyPrecedes($0.bytes) }

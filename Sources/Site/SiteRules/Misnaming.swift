@@ -23,12 +23,14 @@ extension PatientRecord {
       alias.hasID(of: stated) && ["", alias.birthDate].contains(stated.birthDate)
         && ["", alias.sex].contains(stated.sex)
     }
-    return hasValues ? .name : .values
+    // Twins with equal values still have pseudonyms of their own.
+    return hasValues && !hasRival ? .name : .values
   }
 
+  /// Whether a similar patient is known. Any value may then be the one that tells the two apart.
+  private var hasRival: Bool { !strangers.isEmpty || !doubtedPatients.isEmpty }
+
   private func mayBe(_ alias: PatientTraits, statedAs stated: PatientTraits) -> Bool {
-    // If a similar patient is known, any value may be the one that tells the two apart.
-    let hasRival = !strangers.isEmpty || !doubtedPatients.isEmpty
     if alias.difference(from: stated, isStrict: hasRival) == nil { return true }
     // Under one Patient ID, a single other value is a typing error. Another given name may be that
     // of a twin.

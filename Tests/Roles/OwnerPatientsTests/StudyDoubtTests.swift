@@ -71,6 +71,16 @@ import Testing
     #expect(refusal?.message.contains("in doubt") == true)
   }
 
+  @Test func onlyAReviewerWaivesALostProtection() async throws {
+    let study = try await fixture.study(1, of: .anna)
+    try await raise(.lostProtection, about: study)
+    let clerk = try fixture.called(by: [.uploader], "clerk")
+    let refusal = await refusalOf { try await clerk.decide(.confirmStudies, [study.studyID]) }
+    #expect(refusal?.code == .permissionDenied)
+    let reviewer = try fixture.called(by: [.uploader, .reader], "reviewer")
+    #expect(try await reviewer.decide(.confirmStudies, [study.studyID]).hasChanged)
+  }
+
   @Test func aRemovedStudyIsNotListedAndKeepsItsDoubt() async throws {
     let study = try await fixture.study(1, of: .anna)
     try await raise(.refiled, about: study)
@@ -130,8 +140,12 @@ import Testing
     let mother = try await fixture.study(3, of: Person.anna.with([.birthDate: "19300101"]))
     try await fixture.decide(.move, [twin.studyID, mother.studyID], into: own.patientID)
     #expect(try await misnaming(own) == .unspecified)
-    #expect(try await misnaming(twin) == .name)
+    #expect(try await misnaming(twin) == .values)
     #expect(try await misnaming(mother) == .values)
+    let corrected = try await fixture.study(2, of: .anna)
+    #expect(try await misnaming(corrected) == .unspecified)
+    let files = try await fixture.views(twin.studyID).filter { $0.visibleFiles > 0 }
+    #expect(files.map(\.common.namesake) == [[]])
   }
 
   @Test func aJobWithdrawsAStudyThatAnEarlierVersionHasMoved() async throws {

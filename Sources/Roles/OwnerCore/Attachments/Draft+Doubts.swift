@@ -20,6 +20,6 @@ extension Draft {
     self[.doubts(study)].set(doubts, parent: .study(study), tokens: doubts.tokens)
   }
 
-  /// The token of each row that has an open doubt.
+  /// The token of each row with an open doubt that staff must decide.
   package static let doubtfulStudyMark = StudyDoubts.openMark
 }

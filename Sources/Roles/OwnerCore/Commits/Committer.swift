@@ -229,6 +229,11 @@ package struct Committer: Sendable {
 extension CallContext {
   package var isFromGateway: Bool { caller?.role == .gateway }
 
+  /// Whether the caller may see originals and change data.
+  package var mayReview: Bool {
+    caller.map { $0.roles.contains(.reader) && $0.roles.contains(.uploader) } == true
+  }
+
   /// Whether the caller's removals are limited by `removals_per_day`. Only a person who calls with
   /// a certificate has no limit. A gateway has one, because its files can remove other files.
   var hasRemovalBudget: Bool { isFromGateway || standIn != nil }

@@ -3,6 +3,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import SiteMessages
+import SiteRules
 
 extension Draft {
   /// Returns what tells the pseudonym of arriving files from that of a stranger with the same
@@ -14,8 +15,12 @@ extension Draft {
     guard let dicom = files.dicom else { return [] }
     let stated = Patient(id: dicom.patientID, birthDate: dicom.birthDate)
     guard !stated.id.isEmpty else { return [] }
-    // All files of a study have one pseudonym, whatever staff have decided since the first.
+    // All files of a study have one pseudonym, whatever staff have decided since the first. Only
+    // the correction of a twin's study must not take that of the other twin.
+    let record = self[.patient(lineage.patient)].value(PatientRecord.self) ?? PatientRecord()
+    let isOwn = record.misnaming(of: files) != .values
     let stored = found.objects(of: .study(lineage.study)).map(\.common)
+      .filter { !isOwn || record.misnaming(of: $0) != .values }
     if let earlier = stored.first(where: { $0.patient == files.patient && $0.dicom != nil }) {
       return earlier.namesake
     }

@@ -40,8 +40,7 @@ struct SavedObjects {
   private func admitted(_ id: ObjectID) async throws -> CatalogueObject? {
     guard let object = try await session.offlineIndex().index.objects([id])[0],
       case let entry = object.common, entry.problem.isEmpty, entry.site == session.resources.site,
-      case .success = Gate.decide(
-        Gate.Case(entry.metadata, isWithheld: entry.withheld), for: session.purpose)
+      case .success = Gate.decide(Gate.Case(listed: entry), for: session.purpose)
     else { return nil }
     return object
   }

@@ -7,12 +7,13 @@ import SiteMessages
 package struct DoubtedStudy: Sendable {
   package let study: PatientStudy
   package let doubt: StudyDoubt
-  /// The study's patient, and then the one whom the doubt names, if that one is stored.
+  /// The study's patient, and then the stored ones whom the doubt names.
   package var patients: [PatientReport]
   /// The reports and diagnoses that wait for the decision.
   package var waiting: [String] = []
 
-  /// Returns each doubt about a study of the reports.
+  /// Returns the doubts about the studies of the reports. One answer ends all doubts of a study
+  /// that have one reason, so these count as one.
   package static func all(in reports: [PatientReport]) -> [DoubtedStudy] {
     var byID: [[UInt8]: PatientReport] = [:]
     for report in reports {
@@ -21,12 +22,14 @@ package struct DoubtedStudy: Sendable {
     var all: [DoubtedStudy] = []
     for report in reports {
       for study in report.studies {
-        for doubt in study.doubts {
+        for reason in study.doubts.reasons {
+          let doubts = study.doubts.filter { $0.reason == reason }
           var patients = [report]
-          if let other = byID[doubt.otherPatient], other.patientID != report.patientID {
+          for other in doubts.compactMap({ byID[$0.otherPatient] })
+          where !patients.contains(where: { $0.patientID == other.patientID }) {
             patients.append(other)
           }
-          all.append(DoubtedStudy(study: study, doubt: doubt, patients: patients))
+          all.append(DoubtedStudy(study: study, doubt: doubts[0], patients: patients))
         }
       }
     }

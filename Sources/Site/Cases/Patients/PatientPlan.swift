@@ -68,7 +68,16 @@ package struct PatientPlan: Sendable {
   package init(answering named: [NamedPatient], with answer: PatientAct) throws(RPCError) {
     act = answer
     patients = Self.patients(of: named)
-    studies = try Self.studies(of: named)
+    let ids = try Self.studies(of: named)
+    studies = ids
+    for study in named.flatMap(\.report.studies) where ids.contains(study.studyID) {
+      let fitting = study.doubts.reasons.flatMap(\.answers)
+      guard fitting.isEmpty || fitting.contains(answer) else {
+        let names = Set(fitting.compactMap(\.answerName)).sorted().joined(separator: " or ")
+        throw RPCError(
+          .invalidArgument, "answer the doubt about \(study.studyID.shownDigits) with \(names)")
+      }
+    }
   }
 
   private static func studies(of named: [NamedPatient]) throws(RPCError) -> [[UInt8]] {

@@ -111,6 +111,9 @@ public final class CaseView: Sendable {
   /// The open doubts about the object's study. Other sites get none.
   package var doubts: [StudyDoubt] { joined.doubts }
 
+  /// How the object's files differ from their patient. Other sites do not learn that.
+  package var misnaming: Misnaming { joined.misnaming }
+
   /// The name of the collection through which other sites can get the object now. If the object is
   /// not shared, this is the name of the site's default collection, which cannot be granted.
   public var collection: String {
