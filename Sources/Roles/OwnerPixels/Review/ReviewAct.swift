@@ -202,6 +202,7 @@ struct ReviewAct {
     var target = try await stored(.decision(id), else: ReviewDecision(scope: .device, subject: id))
     try await draft.load([], .samples, typed: [RowName.reviewWork(id).id])
     target.picture = picture
+    target.decision.device = picture?.device ?? target.decision.device
     guard target.decision.title.isEmpty else { return target }
     var device = picture?.device
     if device == nil {
@@ -209,6 +210,7 @@ struct ReviewAct {
     }
     guard let device else { throw RPCError(.notStored, "there is no such device") }
     target.decision.title = device.title
+    target.decision.device = device
     return target
   }
 }

@@ -42,9 +42,10 @@ extension KeptProtection: TypedValue {
   package var tokens: [[UInt8]] { pictures.flatMap(\.tokens) + [Self.token(ofSeries: series)] }
 
   /// The same row for no stored series, so that no decision overwrites it. A restore to an earlier
-  /// time keeps later protections in this form.
+  /// time keeps later protections in this form, which ends no other one.
   package var detached: KeptProtection {
     var row = self
+    row.decision?.overruled = []
     row.series = Array(sha256(source + (decision?.stamp ?? [])).prefix(SeriesID.byteCount))
     return row
   }

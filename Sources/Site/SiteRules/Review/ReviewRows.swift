@@ -62,6 +62,7 @@ extension ReviewDecision: TypedValue {
     }
     var next = change.resets ? ReviewDecision(scope: scope, subject: subject, title: title) : self
     next.overruled = overruled
+    next.device = device
     if change.setsVerdict { next.verdict = change.verdict }
     next.added = joined(next.added, change.add)
     next.cleared = joined(next.cleared, change.clear)
