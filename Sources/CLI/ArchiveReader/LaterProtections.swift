@@ -78,8 +78,8 @@ extension RestoredSite {
     try withdraw(diagnoses: diagnoses)
     if !concerned.isEmpty || !diagnoses.isEmpty {
       findings.remark(
-        "later blocks and boxes at the site \(site) stay in force, for \(concerned.count) series"
-          + " and \(diagnoses.count) diagnoses")
+        "the stricter decisions of the review at the site \(site) stay in force, for"
+          + " \(concerned.count) series and \(diagnoses.count) diagnoses")
     }
     for study in doubted.sorted() {
       findings.remark("the study \(study.shortID) at the site \(site) stays in doubt")
@@ -94,7 +94,8 @@ extension RestoredSite {
       let restored = try row(later.name),
       let named = restored.value(ReviewDecision.self) ?? later.value(ReviewDecision.self)
     else { return nil }
-    let empty = ReviewDecision(scope: named.scope, subject: named.subject, title: named.title)
+    var empty = ReviewDecision(scope: named.scope, subject: named.subject, title: named.title)
+    empty.device = named.device
     let old = restored.value(ReviewDecision.self) ?? empty
     let new = old.stricter(later.value(ReviewDecision.self) ?? empty)
     guard new != old, !new.isEmpty || !old.isEmpty else { return nil }

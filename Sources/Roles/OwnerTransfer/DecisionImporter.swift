@@ -41,6 +41,7 @@ struct DecisionImporter: AttachmentImporter {
     case (.device, _, let device?):
       new.subject = draft.naming.deviceID(device)
       new.title = device.title
+      new.device = device
       name = .decision(new.subject)
     case (.diagnosis, _, _) where !carried.diagnosis.isEmpty:
       new.subject = draft.naming.token(ofDiagnosis: carried.diagnosis)

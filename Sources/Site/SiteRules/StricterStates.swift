@@ -18,6 +18,10 @@ extension ReviewDecision {
       result.verdict = later.isRelease ? .release : .unspecified
     }
     result.cleared = cleared.filter(later.cleared.contains)
+    result.overruled = overruled.filter(later.overruled.contains)
+    if later.isRelease, later.seenUntilMilliseconds > 0, seenUntilMilliseconds > 0 {
+      result.seenUntilMilliseconds = min(seenUntilMilliseconds, later.seenUntilMilliseconds)
+    }
     result = result.protecting(like: later)
     // A row has no room for more boxes.
     if result.added.count > Self.maximumBoxes {

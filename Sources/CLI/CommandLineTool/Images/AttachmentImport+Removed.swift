@@ -48,12 +48,29 @@ extension AttachmentImport {
         let stored = try await show(group.files, known: known)
         let rows = stored.flatMap { labels[.digest($0)] ?? [] }
         failures += try await Labeller(owner).applyExported(rows)
-        incompleteSets.formUnion(try await take(group.cases).compactMap(\.datasetID))
+        var failed = group.cases
+        if try await awaitCheck(of: stored, for: group) { failed = try await take(group.cases) }
+        incompleteSets.formUnion(failed.compactMap(\.datasetID))
         known.formUnion(stored)
         try await set(stored, removed: true)
       }
       try await set(rivals, removed: false)
     }
+  }
+
+  /// Waits for the check of pixels if a pseudonymised set needs it, because the owner checks only
+  /// visible files. Returns whether the group's cases may be imported.
+  private mutating func awaitCheck(of digests: [[UInt8]], for group: Group) async throws -> Bool {
+    guard !pseudonymisedSets.isDisjoint(with: group.cases.compactMap(\.datasetID)) else {
+      return true
+    }
+    let targets = digests.map { SubjectTarget(name: .fileDigest($0)) }
+    if try await owner.awaitPixelCheck(of: targets) { return true }
+    failures.append(
+      CommandFailure(
+        .someFailed, "the pixels of a data set's removed files still wait for their check",
+        advice: "repeat the import later"))
+    return false
   }
 
   /// Returns a group for the files of each case that the site lacks, and groups of the other files.

@@ -16,10 +16,15 @@ struct AttachmentImport {
   var unprotected: Set<String> = []
   /// The data sets that lack a case, by their ids.
   var incompleteSets: Set<[UInt8]> = []
+  private(set) var pseudonymisedSets: Set<[UInt8]> = []
 
   init(_ export: SiteExport, at owner: Site) {
     self.export = export
     self.owner = owner
+    for item in export.attachments {
+      guard case .dataset(let set)? = item.value, set.pseudonymised else { continue }
+      pseudonymisedSets.insert(set.id)
+    }
   }
 
   /// Imports the decisions about devices and diagnoses. Throws if one fails, because no file may be

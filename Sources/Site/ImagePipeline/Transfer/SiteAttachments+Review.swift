@@ -97,13 +97,13 @@ extension SiteAttachments {
     try await add(.decision(CarriedDecision(of: decision)), of: [subject])
   }
 
-  /// Only the checks of its series say which device an id means.
+  /// A decision of format 2 has only the id of its device, which the checks of series explain.
   private func add(_ decisions: [ReviewDecision], ofDevices devices: [[UInt8]: ReviewDevice])
     async throws
   {
     for decision in decisions {
       var carried = CarriedDecision(of: decision)
-      carried.device = devices[decision.subject]
+      carried.device = decision.device ?? devices[decision.subject]
       guard carried.device == nil else {
         try await add(.decision(carried))
         continue
