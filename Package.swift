@@ -280,7 +280,7 @@ package.targets += layer(
   .target(name: "OwnerSenders", dependencies: ["Base", "Cases", "Dicom", "ImagePipeline", "Jobs",
     "Messages", "OwnerCore", "RPC", "Secrets", "SiteMessages", "SiteRules"]),
   .target(name: "OwnerTraining", dependencies: ["Base", "Cases", "Enrollment", "ImageCipher",
-    "ImagePipeline", "Keys", "Messages", "OwnerCore", "RPC", "Similarity", "SiteMessages",
+    "ImagePipeline", "Jobs", "Keys", "Messages", "OwnerCore", "RPC", "Similarity", "SiteMessages",
     "SiteRules", "Words"]),
   .target(name: "OwnerTransfer", dependencies: ["Base", "Cases", "ImagePipeline", "Messages",
     "OwnerCore", "RPC", "SiteMessages", "SiteRules"]),

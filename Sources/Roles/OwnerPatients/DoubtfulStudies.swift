@@ -47,7 +47,7 @@ struct DoubtfulStudies {
     var outcome = TargetOutcome(counts: SubjectCounts(studies: UInt64(studies.count)))
     for study in studies {
       for doubt in draft.doubts(of: study).open where doubt.reason.answers.contains(act) {
-        let isAboutPixels = doubt.reason == .lostProtection || doubt.reason == .unfinishedImport
+        let isAboutPixels = doubt.reason == .unfinishedImport
         guard !isAboutPixels || draft.context.mayReview else {
           throw RPCError(.permissionDenied, "this decision needs the roles uploader and reader")
         }

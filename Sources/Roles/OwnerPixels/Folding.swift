@@ -16,7 +16,15 @@ extension Draft {
     var files = checks.files
     let first = Self.firstTimes(of: copies, checks)
     for copy in copies {
-      guard let id = FileID(copy.file.fileID), var file = files[id] else { continue }
+      guard let id = FileID(copy.file.fileID), var file = files[id] else {
+        // What format 1 has shared stays so until its check, but not against a decision.
+        let decided = decisions.decisions(about: copy, nil, device: ofDevice)
+        let isProtected = isVisible(copy) && decided.all.contains(where: \.protects)
+        if isProtected, !damaged.contains(copy.object.row) {
+          self[copy.object.row].facts.collection = ""
+        }
+        continue
+      }
       let earliest = first[Self.likeness(of: copy, file)] ?? 0
       file.firstStoredMilliseconds = earliest < copy.storedAt.milliseconds ? earliest : 0
       let decided = decisions.decisions(

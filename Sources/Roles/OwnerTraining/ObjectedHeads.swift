@@ -1,5 +1,6 @@
 import Base
 import ImagePipeline
+import Jobs
 import Messages
 import OwnerCore
 import RPC
@@ -25,7 +26,10 @@ final class ObjectedHeads: Sendable {
 
   private let owner: Owner
   private let last = Locked(Answer())
+  private let backlog = JobBacklog<Never>()
 
+  /// The name in the record of a head whose campaign has reached its end.
+  static let pooledMark = Array("pooled".utf8)
   /// How long another owner's new head may go unnoticed.
   private static let lifetime = Duration.seconds(600)
 
@@ -37,20 +41,30 @@ final class ObjectedHeads: Sendable {
     }
   }
 
-  /// Returns the names of their campaigns. Without the masters, it returns the last answer.
-  func campaigns(_ context: CallContext) async -> [String] {
+  /// Returns the job that finds the heads if that takes too long for a call.
+  func job() -> Job<Never> {
+    Job("pooled heads", backlog: backlog, pauses: .never) { [self] in
+      try await refresh(.background(seconds: 600))
+      return JobStep()
+    }
+  }
+
+  /// Returns the names of their campaigns. If the masters are slow, it returns the last answer.
+  func campaigns() async -> [String] {
+    if owner.link.outage == nil {
+      do { try await refresh(.background(seconds: 1)) } catch { backlog.searchSoon() }
+    }
+    return last.withLock { $0.campaigns }
+  }
+
+  private func refresh(_ context: CallContext) async throws {
     let known = last.withLock { $0 }
-    guard owner.link.outage == nil else { return known.campaigns }
     let now = Runtime.clock.wallTime()
-    do {
-      let reply = try await owner.master.unary(
-        MasterCloudMethods.checkExcluded, CheckExcludedRequest(),
-        CallOptions(within: context, atMost: .seconds(1)))
-      if reply.version == known.version, now < known.time + Self.lifetime { return known.campaigns }
-      let campaigns = try await find(context)
-      last.withLock { $0 = Answer(version: reply.version, time: now, campaigns: campaigns) }
-      return campaigns
-    } catch { return known.campaigns }
+    let reply = try await owner.master.unary(
+      MasterCloudMethods.checkExcluded, CheckExcludedRequest(), CallOptions(within: context))
+    if reply.version == known.version, now < known.time + Self.lifetime { return }
+    let campaigns = try await find(context)
+    last.withLock { $0 = Answer(version: reply.version, time: now, campaigns: campaigns) }
   }
 
   private func find(_ context: CallContext) async throws -> [String] {
@@ -76,11 +90,16 @@ final class ObjectedHeads: Sendable {
       for row in rows.compactMap({ try? cipher.open($0) }) {
         guard let record: TrainingRecord = row.value(), record.isHead else { continue }
         let first = Head(record: record, writtenAt: row.writtenAt)
-        heads[row.facts.learner, default: first].tokens.formUnion(row.facts.tokens)
+        var head = heads[row.facts.learner] ?? first
+        head.writtenAt = min(head.writtenAt, row.writtenAt)
+        head.tokens.formUnion(row.facts.tokens)
+        heads[row.facts.learner] = head
       }
     }
+    let mark = Learners.token(for: Self.pooledMark)
+    let pooled = heads.values.filter { $0.tokens.contains(mark) }
     return heads.values.filter { head in
-      !heads.values.contains { later in
+      !pooled.contains { later in
         let isSame = head.record.target.isEmpty || later.record.target == head.record.target
         return isSame && later.writtenAt > head.writtenAt
       }

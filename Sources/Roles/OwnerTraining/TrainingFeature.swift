@@ -1,6 +1,7 @@
 import Base
 import Cases
 import ImagePipeline
+import Jobs
 import Messages
 import OwnerCore
 import RPC
@@ -54,8 +55,10 @@ package struct TrainingFeature: OwnerFeature {
   }
 
   package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {
-    status.headsWithObjectors = await objectedHeads.campaigns(context)
+    status.headsWithObjectors = await objectedHeads.campaigns()
   }
+
+  package func addJobs(to queue: JobQueue) { queue.add(objectedHeads.job()) }
 
   /// Returns the token or the id for each name of the question, in order.
   private func names(in question: ExclusionQuestion) throws -> [[UInt8]] {
@@ -143,6 +146,11 @@ package struct TrainingFeature: OwnerFeature {
     let pass = try await headQuestions.enter()
     defer { pass.leave() }
     let pooled = try await receivePooledSums(of: question, call)
+    // Only the closing order has pooled sums, so a campaign that fails replaces no head.
+    if question.pooled != nil {
+      try await TrainingLedger(owner: owner, context: call.context)
+        .record(TrainingRecord(of: question), names: [ObjectedHeads.pooledMark])
+    }
     let examples: any HeadContribution =
       question.kind.isEmpty
       ? try await HeadExamples(for: question, at: owner, pixelChecks)

@@ -91,9 +91,10 @@ import Testing
     try await pool("cells-1", "cell", from: study)
     #expect(try await named() == [])
     try await site.withhold("P-4711")
-    try await pool("organs-1", "organ", from: [1])
-    #expect(try await named() == ["cells-1"])
+    try await pool("organs-1", "organ", from: ObjectedHeads.pooledMark)
     try await pool("cells-2", "cell", from: [1])
+    #expect(try await named() == ["cells-1"], "the later campaign has not ended")
+    try await pool("cells-2", "cell", from: ObjectedHeads.pooledMark)
     #expect(try await named() == [])
     await site.stop()
   }

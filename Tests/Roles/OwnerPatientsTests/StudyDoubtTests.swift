@@ -71,9 +71,9 @@ import Testing
     #expect(refusal?.message.contains("in doubt") == true)
   }
 
-  @Test func onlyAReviewerWaivesALostProtection() async throws {
+  @Test func onlyAReviewerWaivesTheProtectionsOfAnImport() async throws {
     let study = try await fixture.study(1, of: .anna)
-    try await raise(.lostProtection, about: study)
+    try await raise(.unfinishedImport, about: study)
     let clerk = try fixture.called(by: [.uploader], "clerk")
     let refusal = await refusalOf { try await clerk.decide(.confirmStudies, [study.studyID]) }
     #expect(refusal?.code == .permissionDenied)

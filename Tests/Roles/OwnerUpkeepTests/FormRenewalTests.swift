@@ -161,7 +161,8 @@ import Testing
     try await renew()
     #expect(try await !fixture.isShared(object.fileIDs[0].bytes))
     let examiner = PixelExaminer(
-      keys: fixture.owner.keys, master: fixture.owner.master, seesText: true
+      naming: try fixture.owner.naming, keys: fixture.owner.keys, master: fixture.owner.master,
+      seesText: true
     ) { next in
       let file = try await next()
       #expect(file == nil)

@@ -35,7 +35,7 @@ package final class TombstoneLedger {
     instances + subjects.map { firstRow(of: $0).id }
   }
 
-  static func firstRow(of subject: Subject) -> RowName {
+  package static func firstRow(of subject: Subject) -> RowName {
     Tombstones.rowType.name(for: subject.bytes)
   }
 

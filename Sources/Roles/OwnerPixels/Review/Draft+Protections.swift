@@ -16,13 +16,17 @@ extension Draft {
     let hasDecisions =
       self[.decision(series.bytes)].typedValue != nil
       || !rows(withToken: RowName.decision(series.bytes).id).isEmpty
+    var gone: [PictureName] = []
     if hasDecisions { try await addPixels(to: &checks, of: series) }
+    if hasDecisions, checks.check.folding == 0 { gone = try await departures(from: series) }
     let own = rows(withToken: KeptProtection.token(ofSeries: series.bytes))
     let stored = Dictionary(grouping: own.compactMap { $0.value(KeptProtection.self) }) {
       $0.source
     }
     var changed: [KeptProtection] = []
-    for (decision, pictures) in coverage(of: series, checks, stored.values.flatMap { $0 }) {
+    // The decision about a file outlasts the file.
+    gone += stored.values.joined().filter { $0.scope == .file }.compactMap(\.pictures.first)
+    for (decision, pictures) in coverage(of: series, checks, and: gone) {
       let all = KeptProtection.rows(of: decision, in: series, covering: pictures, stored: stored)
       // An undo can bring back a decision that says nothing now, so its rows stay.
       guard let first = all.first,
@@ -37,23 +41,33 @@ extension Draft {
     return changed
   }
 
+  /// Returns the latest instances that have left a series. Under format 2, only their tombstones
+  /// have recorded that they were there.
+  private func departures(from series: SeriesID) async throws -> [PictureName] {
+    let name = TombstoneLedger.firstRow(of: .series(series))
+    let side = try Draft(at: owner, context)
+    try await side.load(row: name)
+    let tombstones = side[name].value(Tombstones.self)?.instances ?? []
+    return tombstones.map { PictureName(instance: $0.instanceToken) }
+  }
+
   /// Returns what protects in each decision about a series, with the pictures that it covers.
-  private func coverage(of series: SeriesID, _ checks: CheckedPixels, _ stored: [KeptProtection])
+  ///
+  /// - Parameter gone: further pictures of the series, whose files may have expired.
+  private func coverage(of series: SeriesID, _ checks: CheckedPixels, and gone: [PictureName])
     -> [(decision: ReviewDecision, pictures: [PictureName])]
   {
     let pictures = names(of: copies(in: series), checks).sorted {
       $0.instance.lexicographicallyPrecedes($1.instance)
     }
     var all: [(decision: ReviewDecision, pictures: [PictureName])] = []
-    // The decision about a file outlasts the file.
-    let expired = stored.filter { $0.scope == .file }.compactMap(\.pictures.first)
-    for (instance, copies) in Dictionary(grouping: pictures + expired, by: \.instance) {
+    for (instance, copies) in Dictionary(grouping: pictures + gone, by: \.instance) {
       guard let decision = self[.decision(series.bytes + instance)].value(ReviewDecision.self)
       else { continue }
       all.append((decision.forOtherCopy, copies))
     }
     if let decision = self[.decision(series.bytes)].value(ReviewDecision.self) {
-      all.append((decision.forOtherCopy, distinctive(pictures)))
+      all.append((decision.forOtherCopy, distinctive(pictures + gone)))
     }
     // A picture under new UIDs names the same device, so devices need no pixels.
     let instances = pictures.map { PictureName(instance: $0.instance) }

@@ -8,7 +8,7 @@ import SiteMessages
 import SiteRules
 
 /// Applies the decisions of format 2 again. That gives a block or a box back to each copy that a
-/// correction has taken it from, as long as masters keep the copy that it was made for.
+/// correction has taken it from, as long as the series that it was made for exists.
 ///
 /// The row of a check says whether it is done, and one more row ends the job.
 struct FormerChecks: Sendable {

@@ -823,7 +823,7 @@ paths:
                       type: object
                       required: [reason, text, advice, study_id, other_study_id, patients, waiting, answers]
                       properties:
-                        reason: &study_doubt_reason {enum: [refiled, taken_back, statements, lost_protection, unfinished_import, other]}
+                        reason: &study_doubt_reason {enum: [refiled, taken_back, statements, unfinished_import, other]}
                         text: {type: string, description: The reason as a sentence.}
                         advice: {type: string, description: What staff should do.}
                         study_id: *id

@@ -55,7 +55,6 @@ extension StudyDoubtReason {
     case .refiled: "refiled"
     case .takenBack: "taken_back"
     case .statements: "statements"
-    case .lostProtection: "lost_protection"
     case .unfinishedImport: "unfinished_import"
     default: "other"
     }
@@ -67,7 +66,6 @@ extension StudyDoubtReason {
     case .refiled: "the PACS no longer has it, and has its pictures under another patient"
     case .takenBack: "the PACS now has a version that a correction had replaced"
     case .statements: "a report or a diagnosis about another patient waits for a decision"
-    case .lostProtection: "a block or a box of the review may have been lost"
     case .unfinishedImport: "an import has not yet brought its blocks, boxes and objections"
     default: "a later version of SFMedIR has found a conflict"
     }
@@ -83,7 +81,6 @@ extension StudyDoubtReason {
     case .takenBack:
       "If the PACS is right, undo the correction. Confirm the study when it is right."
     case .statements: "Accept what waits if it describes these pictures. Otherwise reject it."
-    case .lostProtection: "Look at its pictures in the review, and then confirm the study."
     case .unfinishedImport: "Let the import finish, or run it again."
     default: "Confirm the study if it is right."
     }
