@@ -124,7 +124,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dataset_omission__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dataset_omission__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__dataset__field_descriptors[20] =
+static const ProtobufCFieldDescriptor sfmedir__v1__dataset__field_descriptors[21] =
 {
   {
     "id",
@@ -366,6 +366,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dataset__field_descriptors[20
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "former_digests",
+    150,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__Dataset, n_former_digests),
+    offsetof(Sfmedir__V1__Dataset, former_digests),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__dataset__field_indices_by_name[] = {
   3,   /* field[3] = author */
@@ -374,6 +386,7 @@ static const unsigned sfmedir__v1__dataset__field_indices_by_name[] = {
   17,   /* field[17] = deleted_at_milliseconds */
   5,   /* field[5] = digest */
   12,   /* field[12] = filters */
+  20,   /* field[20] = former_digests */
   4,   /* field[4] = frozen_at_milliseconds */
   11,   /* field[11] = has_several_classes */
   0,   /* field[0] = id */
@@ -389,10 +402,11 @@ static const unsigned sfmedir__v1__dataset__field_indices_by_name[] = {
   16,   /* field[16] = unembedded_cases */
   2,   /* field[2] = version */
 };
-static const ProtobufCIntRange sfmedir__v1__dataset__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__dataset__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 20 }
+  { 150, 20 },
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__dataset__descriptor =
 {
@@ -402,10 +416,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__dataset__descriptor =
   "Sfmedir__V1__Dataset",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Dataset),
-  20,
+  21,
   sfmedir__v1__dataset__field_descriptors,
   sfmedir__v1__dataset__field_indices_by_name,
-  1,  sfmedir__v1__dataset__number_ranges,
+  2,  sfmedir__v1__dataset__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__dataset__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

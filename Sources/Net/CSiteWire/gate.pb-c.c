@@ -31,7 +31,7 @@ void   sfmedir__v1__pixel_status__init
   static const Sfmedir__V1__PixelStatus init_value = SFMEDIR__V1__PIXEL_STATUS__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__file_finding__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_finding__field_descriptors[16] =
 {
   {
     "file_id",
@@ -201,10 +201,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_finding__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pixels",
+    145,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileFinding, pixels),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "first_stored_milliseconds",
+    146,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileFinding, first_stored_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_finding__field_indices_by_name[] = {
   4,   /* field[4] = failure */
   0,   /* field[0] = file_id */
+  15,   /* field[15] = first_stored_milliseconds */
   1,   /* field[1] = found */
   6,   /* field[6] = frames */
   13,   /* field[13] = has_added_boxes */
@@ -216,12 +241,14 @@ static const unsigned sfmedir__v1__file_finding__field_indices_by_name[] = {
   11,   /* field[11] = is_released */
   12,   /* field[12] = needs_no_check */
   9,   /* field[9] = painted */
+  14,   /* field[14] = pixels */
   7,   /* field[7] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__file_finding__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__file_finding__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 145, 14 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_finding__descriptor =
 {
@@ -231,10 +258,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_finding__descriptor =
   "Sfmedir__V1__FileFinding",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileFinding),
-  14,
+  16,
   sfmedir__v1__file_finding__field_descriptors,
   sfmedir__v1__file_finding__field_indices_by_name,
-  1,  sfmedir__v1__file_finding__number_ranges,
+  2,  sfmedir__v1__file_finding__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__file_finding__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -276,7 +303,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__findings_page__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__findings_page__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_check__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_check__field_descriptors[17] =
 {
   {
     "detector",
@@ -422,25 +449,91 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_check__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "folding",
+    145,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesCheck, folding),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "altered",
+    146,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesCheck, altered),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_many_altered",
+    147,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesCheck, has_many_altered),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "adopted",
+    148,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__SeriesCheck, n_adopted),
+    offsetof(Sfmedir__V1__SeriesCheck, adopted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "borrowed_digest",
+    149,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesCheck, borrowed_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_check__field_indices_by_name[] = {
+  15,   /* field[15] = adopted */
   8,   /* field[8] = allows_faces */
   7,   /* field[7] = allows_text */
+  13,   /* field[13] = altered */
+  16,   /* field[16] = borrowed_digest */
   6,   /* field[6] = collection */
   0,   /* field[0] = detector */
   2,   /* field[2] = device */
   11,   /* field[11] = failures */
   3,   /* field[3] = files */
+  12,   /* field[12] = folding */
+  14,   /* field[14] = has_many_altered */
   10,   /* field[10] = has_text */
   9,   /* field[9] = is_open */
   1,   /* field[1] = method */
   4,   /* field[4] = pages */
   5,   /* field[5] = pages_digest */
 };
-static const ProtobufCIntRange sfmedir__v1__series_check__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_check__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 145, 12 },
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_check__descriptor =
 {
@@ -450,10 +543,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_check__descriptor =
   "Sfmedir__V1__SeriesCheck",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesCheck),
-  12,
+  17,
   sfmedir__v1__series_check__field_descriptors,
   sfmedir__v1__series_check__field_indices_by_name,
-  1,  sfmedir__v1__series_check__number_ranges,
+  2,  sfmedir__v1__series_check__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_check__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -103,6 +103,24 @@ void   sfmedir__v1__stored_study__init
   static const Sfmedir__V1__StoredStudy init_value = SFMEDIR__V1__STORED_STUDY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__stored_series__init
+                     (Sfmedir__V1__StoredSeries         *message)
+{
+  static const Sfmedir__V1__StoredSeries init_value = SFMEDIR__V1__STORED_SERIES__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__doubt_refiled_request__init
+                     (Sfmedir__V1__DoubtRefiledRequest         *message)
+{
+  static const Sfmedir__V1__DoubtRefiledRequest init_value = SFMEDIR__V1__DOUBT_REFILED_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__doubt_refiled_reply__init
+                     (Sfmedir__V1__DoubtRefiledReply         *message)
+{
+  static const Sfmedir__V1__DoubtRefiledReply init_value = SFMEDIR__V1__DOUBT_REFILED_REPLY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message)
 {
@@ -199,6 +217,12 @@ void   sfmedir__v1__waiting_part__init
   static const Sfmedir__V1__WaitingPart init_value = SFMEDIR__V1__WAITING_PART__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__kept_statements__init
+                     (Sfmedir__V1__KeptStatements         *message)
+{
+  static const Sfmedir__V1__KeptStatements init_value = SFMEDIR__V1__KEPT_STATEMENTS__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__waiting_report__init
                      (Sfmedir__V1__WaitingReport         *message)
 {
@@ -209,6 +233,36 @@ void   sfmedir__v1__label_request__init
                      (Sfmedir__V1__LabelRequest         *message)
 {
   static const Sfmedir__V1__LabelRequest init_value = SFMEDIR__V1__LABEL_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__import_ticket__init
+                     (Sfmedir__V1__ImportTicket         *message)
+{
+  static const Sfmedir__V1__ImportTicket init_value = SFMEDIR__V1__IMPORT_TICKET__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__open_import__init
+                     (Sfmedir__V1__OpenImport         *message)
+{
+  static const Sfmedir__V1__OpenImport init_value = SFMEDIR__V1__OPEN_IMPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__import_lease__init
+                     (Sfmedir__V1__ImportLease         *message)
+{
+  static const Sfmedir__V1__ImportLease init_value = SFMEDIR__V1__IMPORT_LEASE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__abandoned_import__init
+                     (Sfmedir__V1__AbandonedImport         *message)
+{
+  static const Sfmedir__V1__AbandonedImport init_value = SFMEDIR__V1__ABANDONED_IMPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__case_claim__init
+                     (Sfmedir__V1__CaseClaim         *message)
+{
+  static const Sfmedir__V1__CaseClaim init_value = SFMEDIR__V1__CASE_CLAIM__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__target_outcome__init
@@ -389,6 +443,66 @@ void   sfmedir__v1__kept_out_import__init
                      (Sfmedir__V1__KeptOutImport         *message)
 {
   static const Sfmedir__V1__KeptOutImport init_value = SFMEDIR__V1__KEPT_OUT_IMPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried__init
+                     (Sfmedir__V1__Carried         *message)
+{
+  static const Sfmedir__V1__Carried init_value = SFMEDIR__V1__CARRIED__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried_decision__init
+                     (Sfmedir__V1__CarriedDecision         *message)
+{
+  static const Sfmedir__V1__CarriedDecision init_value = SFMEDIR__V1__CARRIED_DECISION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried_doubt__init
+                     (Sfmedir__V1__CarriedDoubt         *message)
+{
+  static const Sfmedir__V1__CarriedDoubt init_value = SFMEDIR__V1__CARRIED_DOUBT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried_result__init
+                     (Sfmedir__V1__CarriedResult         *message)
+{
+  static const Sfmedir__V1__CarriedResult init_value = SFMEDIR__V1__CARRIED_RESULT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried_case__init
+                     (Sfmedir__V1__CarriedCase         *message)
+{
+  static const Sfmedir__V1__CarriedCase init_value = SFMEDIR__V1__CARRIED_CASE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried_copy__init
+                     (Sfmedir__V1__CarriedCopy         *message)
+{
+  static const Sfmedir__V1__CarriedCopy init_value = SFMEDIR__V1__CARRIED_COPY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried_part__init
+                     (Sfmedir__V1__CarriedPart         *message)
+{
+  static const Sfmedir__V1__CarriedPart init_value = SFMEDIR__V1__CARRIED_PART__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__carried_import__init
+                     (Sfmedir__V1__CarriedImport         *message)
+{
+  static const Sfmedir__V1__CarriedImport init_value = SFMEDIR__V1__CARRIED_IMPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__finished_import__init
+                     (Sfmedir__V1__FinishedImport         *message)
+{
+  static const Sfmedir__V1__FinishedImport init_value = SFMEDIR__V1__FINISHED_IMPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__removed_file_request__init
+                     (Sfmedir__V1__RemovedFileRequest         *message)
+{
+  static const Sfmedir__V1__RemovedFileRequest init_value = SFMEDIR__V1__REMOVED_FILE_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__head_status__init
@@ -1527,7 +1641,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_identity__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descriptors[12] =
 {
   {
     "file_name",
@@ -1637,22 +1751,63 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "awaits_protections",
+    150,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreHeader, awaits_protections),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "calling_title",
+    155,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreHeader, calling_title),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_fetched",
+    156,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreHeader, is_fetched),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__store_header__field_indices_by_name[] = {
+  9,   /* field[9] = awaits_protections */
   8,   /* field[8] = began_at_milliseconds */
   7,   /* field[7] = brings_back */
+  10,   /* field[10] = calling_title */
   3,   /* field[3] = collection */
   5,   /* field[5] = command */
   1,   /* field[1] = file_bytes */
   0,   /* field[0] = file_name */
+  11,   /* field[11] = is_fetched */
   2,   /* field[2] = labels */
   6,   /* field[6] = names_former_patient */
   4,   /* field[4] = only_intact */
 };
-static const ProtobufCIntRange sfmedir__v1__store_header__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__store_header__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 150, 9 },
+  { 155, 10 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor =
 {
@@ -1662,10 +1817,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor =
   "Sfmedir__V1__StoreHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoreHeader),
-  9,
+  12,
   sfmedir__v1__store_header__field_descriptors,
   sfmedir__v1__store_header__field_indices_by_name,
-  1,  sfmedir__v1__store_header__number_ranges,
+  3,  sfmedir__v1__store_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__store_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2225,7 +2380,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__listed_series__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_series__field_descriptors[8] =
 {
   {
     "series_uid",
@@ -2311,21 +2466,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__listed_series__field_descript
     PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_counted",
+    155,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListedSeries, is_counted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__listed_series__field_indices_by_name[] = {
   5,   /* field[5] = body_part */
   3,   /* field[3] = description */
   6,   /* field[6] = instance_numbers */
   1,   /* field[1] = instance_uids */
+  7,   /* field[7] = is_counted */
   2,   /* field[2] = modality */
   4,   /* field[4] = number */
   0,   /* field[0] = series_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__listed_series__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__listed_series__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 90, 2 },
-  { 0, 7 }
+  { 155, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor =
 {
@@ -2335,14 +2504,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor =
   "Sfmedir__V1__ListedSeries",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListedSeries),
-  7,
+  8,
   sfmedir__v1__listed_series__field_descriptors,
   sfmedir__v1__listed_series__field_indices_by_name,
-  2,  sfmedir__v1__listed_series__number_ranges,
+  3,  sfmedir__v1__listed_series__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__listed_series__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__stored_study__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_study__field_descriptors[8] =
 {
   {
     "files",
@@ -2416,19 +2585,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__stored_study__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "counted_series",
+    155,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StoredStudy, n_counted_series),
+    offsetof(Sfmedir__V1__StoredStudy, counted_series),
+    &sfmedir__v1__stored_series__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "twin_uids",
+    156,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__StoredStudy, n_twin_uids),
+    offsetof(Sfmedir__V1__StoredStudy, twin_uids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__stored_study__field_indices_by_name[] = {
+  6,   /* field[6] = counted_series */
   2,   /* field[2] = differences */
   0,   /* field[0] = files */
   3,   /* field[3] = instances */
   1,   /* field[1] = is_intact */
   4,   /* field[4] = removed */
   5,   /* field[5] = removed_series */
+  7,   /* field[7] = twin_uids */
 };
-static const ProtobufCIntRange sfmedir__v1__stored_study__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__stored_study__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 155, 6 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__stored_study__descriptor =
 {
@@ -2438,11 +2634,164 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_study__descriptor =
   "Sfmedir__V1__StoredStudy",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoredStudy),
-  6,
+  8,
   sfmedir__v1__stored_study__field_descriptors,
   sfmedir__v1__stored_study__field_indices_by_name,
-  1,  sfmedir__v1__stored_study__number_ranges,
+  2,  sfmedir__v1__stored_study__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__stored_study__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_series__field_descriptors[4] =
+{
+  {
+    "series_uid",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredSeries, series_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "files",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredSeries, files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_intact",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredSeries, is_intact),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "differences",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredSeries, differences),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__stored_series__field_indices_by_name[] = {
+  3,   /* field[3] = differences */
+  1,   /* field[1] = files */
+  2,   /* field[2] = is_intact */
+  0,   /* field[0] = series_uid */
+};
+static const ProtobufCIntRange sfmedir__v1__stored_series__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__stored_series__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoredSeries",
+  "StoredSeries",
+  "Sfmedir__V1__StoredSeries",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoredSeries),
+  4,
+  sfmedir__v1__stored_series__field_descriptors,
+  sfmedir__v1__stored_series__field_indices_by_name,
+  1,  sfmedir__v1__stored_series__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_series__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__doubt_refiled_request__field_descriptors[1] =
+{
+  {
+    "studies",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DoubtRefiledRequest, n_studies),
+    offsetof(Sfmedir__V1__DoubtRefiledRequest, studies),
+    &sfmedir__v1__listed_study__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__doubt_refiled_request__field_indices_by_name[] = {
+  0,   /* field[0] = studies */
+};
+static const ProtobufCIntRange sfmedir__v1__doubt_refiled_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__doubt_refiled_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DoubtRefiledRequest",
+  "DoubtRefiledRequest",
+  "Sfmedir__V1__DoubtRefiledRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DoubtRefiledRequest),
+  1,
+  sfmedir__v1__doubt_refiled_request__field_descriptors,
+  sfmedir__v1__doubt_refiled_request__field_indices_by_name,
+  1,  sfmedir__v1__doubt_refiled_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__doubt_refiled_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__doubt_refiled_reply__field_descriptors[1] =
+{
+  {
+    "study_uids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__DoubtRefiledReply, n_study_uids),
+    offsetof(Sfmedir__V1__DoubtRefiledReply, study_uids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__doubt_refiled_reply__field_indices_by_name[] = {
+  0,   /* field[0] = study_uids */
+};
+static const ProtobufCIntRange sfmedir__v1__doubt_refiled_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__doubt_refiled_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DoubtRefiledReply",
+  "DoubtRefiledReply",
+  "Sfmedir__V1__DoubtRefiledReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DoubtRefiledReply),
+  1,
+  sfmedir__v1__doubt_refiled_reply__field_descriptors,
+  sfmedir__v1__doubt_refiled_reply__field_indices_by_name,
+  1,  sfmedir__v1__doubt_refiled_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__doubt_refiled_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[3] =
@@ -2855,7 +3204,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_barred_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_barred_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__compare_studies_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__compare_studies_request__field_descriptors[4] =
 {
   {
     "studies",
@@ -2881,15 +3230,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__compare_studies_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pacs",
+    155,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CompareStudiesRequest, pacs),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_digests",
+    156,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CompareStudiesRequest, with_digests),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__compare_studies_request__field_indices_by_name[] = {
+  2,   /* field[2] = pacs */
   1,   /* field[1] = reads_content */
   0,   /* field[0] = studies */
+  3,   /* field[3] = with_digests */
 };
-static const ProtobufCIntRange sfmedir__v1__compare_studies_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__compare_studies_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 155, 2 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__compare_studies_request__descriptor =
 {
@@ -2899,10 +3275,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__compare_studies_request__descripto
   "Sfmedir__V1__CompareStudiesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CompareStudiesRequest),
-  2,
+  4,
   sfmedir__v1__compare_studies_request__field_descriptors,
   sfmedir__v1__compare_studies_request__field_indices_by_name,
-  1,  sfmedir__v1__compare_studies_request__number_ranges,
+  2,  sfmedir__v1__compare_studies_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__compare_studies_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2982,7 +3358,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__bucket_lag__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__bucket_lag__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[7] =
 {
   {
     "stored",
@@ -3056,20 +3432,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "file_digest",
+    155,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceState, file_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__instance_state__field_indices_by_name[] = {
   2,   /* field[2] = class_uid */
   5,   /* field[5] = differences */
   3,   /* field[3] = erased */
+  6,   /* field[6] = file_digest */
   1,   /* field[1] = intact */
   4,   /* field[4] = removed */
   0,   /* field[0] = stored */
 };
-static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 55, 5 },
-  { 0, 6 }
+  { 155, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
 {
@@ -3079,10 +3469,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
   "Sfmedir__V1__InstanceState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__InstanceState),
-  6,
+  7,
   sfmedir__v1__instance_state__field_descriptors,
   sfmedir__v1__instance_state__field_indices_by_name,
-  2,  sfmedir__v1__instance_state__number_ranges,
+  3,  sfmedir__v1__instance_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__instance_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3356,7 +3746,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_description__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_description__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descriptors[5] =
 {
   {
     "target",
@@ -3406,17 +3796,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "claims",
+    160,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LabelChange, n_claims),
+    offsetof(Sfmedir__V1__LabelChange, claims),
+    &sfmedir__v1__case_claim__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__label_change__field_indices_by_name[] = {
+  4,   /* field[4] = claims */
   1,   /* field[1] = labels */
   2,   /* field[2] = other_names */
   0,   /* field[0] = target */
   3,   /* field[3] = waits */
 };
-static const ProtobufCIntRange sfmedir__v1__label_change__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__label_change__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 160, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor =
 {
@@ -3426,10 +3830,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor =
   "Sfmedir__V1__LabelChange",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LabelChange),
-  4,
+  5,
   sfmedir__v1__label_change__field_descriptors,
   sfmedir__v1__label_change__field_indices_by_name,
-  1,  sfmedir__v1__label_change__number_ranges,
+  2,  sfmedir__v1__label_change__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__label_change__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3536,6 +3940,187 @@ const ProtobufCMessageDescriptor sfmedir__v1__waiting_part__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__waiting_part__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__kept_statements__field_descriptors[12] =
+{
+  {
+    "state",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, state),
+    &sfmedir__v1__kept_state__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "labels",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptStatements, n_labels),
+    offsetof(Sfmedir__V1__KeptStatements, labels),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "holder_id",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, holder_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_id",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, series_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_token",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, instance_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_id",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, patient_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "aliases",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptStatements, n_aliases),
+    offsetof(Sfmedir__V1__KeptStatements, aliases),
+    &sfmedir__v1__patient_alias__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "accessions",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__KeptStatements, n_accessions),
+    offsetof(Sfmedir__V1__KeptStatements, accessions),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "names_patient",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, names_patient),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "command",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "person",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, person),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "time_milliseconds",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptStatements, time_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__kept_statements__field_indices_by_name[] = {
+  7,   /* field[7] = accessions */
+  6,   /* field[6] = aliases */
+  9,   /* field[9] = command */
+  2,   /* field[2] = holder_id */
+  4,   /* field[4] = instance_token */
+  1,   /* field[1] = labels */
+  8,   /* field[8] = names_patient */
+  5,   /* field[5] = patient_id */
+  10,   /* field[10] = person */
+  3,   /* field[3] = series_id */
+  0,   /* field[0] = state */
+  11,   /* field[11] = time_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__kept_statements__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 12 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__kept_statements__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptStatements",
+  "KeptStatements",
+  "Sfmedir__V1__KeptStatements",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeptStatements),
+  12,
+  sfmedir__v1__kept_statements__field_descriptors,
+  sfmedir__v1__kept_statements__field_indices_by_name,
+  1,  sfmedir__v1__kept_statements__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__kept_statements__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__waiting_report__field_descriptors[4] =
 {
   {
@@ -3613,7 +4198,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__waiting_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__waiting_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descriptors[4] =
 {
   {
     "command",
@@ -3651,16 +4236,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "import_id",
+    160,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LabelRequest, import_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__label_request__field_indices_by_name[] = {
   1,   /* field[1] = changes */
   0,   /* field[0] = command */
+  3,   /* field[3] = import_id */
   2,   /* field[2] = verbatim */
 };
-static const ProtobufCIntRange sfmedir__v1__label_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__label_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 160, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor =
 {
@@ -3670,11 +4269,292 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor =
   "Sfmedir__V1__LabelRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LabelRequest),
-  3,
+  4,
   sfmedir__v1__label_request__field_descriptors,
   sfmedir__v1__label_request__field_indices_by_name,
-  1,  sfmedir__v1__label_request__number_ranges,
+  2,  sfmedir__v1__label_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__label_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__import_ticket__field_descriptors[2] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportTicket, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "id",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportTicket, id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__import_ticket__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = id */
+};
+static const ProtobufCIntRange sfmedir__v1__import_ticket__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__import_ticket__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ImportTicket",
+  "ImportTicket",
+  "Sfmedir__V1__ImportTicket",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ImportTicket),
+  2,
+  sfmedir__v1__import_ticket__field_descriptors,
+  sfmedir__v1__import_ticket__field_indices_by_name,
+  1,  sfmedir__v1__import_ticket__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__import_ticket__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__open_import__field_descriptors[3] =
+{
+  {
+    "ticket",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenImport, ticket),
+    &sfmedir__v1__import_ticket__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "state",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenImport, state),
+    &sfmedir__v1__import_state__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "began_at_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenImport, began_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__open_import__field_indices_by_name[] = {
+  2,   /* field[2] = began_at_milliseconds */
+  1,   /* field[1] = state */
+  0,   /* field[0] = ticket */
+};
+static const ProtobufCIntRange sfmedir__v1__open_import__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__open_import__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.OpenImport",
+  "OpenImport",
+  "Sfmedir__V1__OpenImport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__OpenImport),
+  3,
+  sfmedir__v1__open_import__field_descriptors,
+  sfmedir__v1__open_import__field_indices_by_name,
+  1,  sfmedir__v1__open_import__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__open_import__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__import_lease__field_descriptors[2] =
+{
+  {
+    "ticket",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportLease, ticket),
+    &sfmedir__v1__import_ticket__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "renewals",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportLease, renewals),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__import_lease__field_indices_by_name[] = {
+  1,   /* field[1] = renewals */
+  0,   /* field[0] = ticket */
+};
+static const ProtobufCIntRange sfmedir__v1__import_lease__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__import_lease__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ImportLease",
+  "ImportLease",
+  "Sfmedir__V1__ImportLease",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ImportLease),
+  2,
+  sfmedir__v1__import_lease__field_descriptors,
+  sfmedir__v1__import_lease__field_indices_by_name,
+  1,  sfmedir__v1__import_lease__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__import_lease__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__abandoned_import__field_descriptors[1] =
+{
+  {
+    "is_undone",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AbandonedImport, is_undone),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__abandoned_import__field_indices_by_name[] = {
+  0,   /* field[0] = is_undone */
+};
+static const ProtobufCIntRange sfmedir__v1__abandoned_import__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__abandoned_import__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AbandonedImport",
+  "AbandonedImport",
+  "Sfmedir__V1__AbandonedImport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AbandonedImport),
+  1,
+  sfmedir__v1__abandoned_import__field_descriptors,
+  sfmedir__v1__abandoned_import__field_indices_by_name,
+  1,  sfmedir__v1__abandoned_import__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__abandoned_import__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__case_claim__field_descriptors[4] =
+{
+  {
+    "title",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseClaim, title),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_dates",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__CaseClaim, n_study_dates),
+    offsetof(Sfmedir__V1__CaseClaim, study_dates),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "birth_dates",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__CaseClaim, n_birth_dates),
+    offsetof(Sfmedir__V1__CaseClaim, birth_dates),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "name",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseClaim, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__case_claim__field_indices_by_name[] = {
+  2,   /* field[2] = birth_dates */
+  3,   /* field[3] = name */
+  1,   /* field[1] = study_dates */
+  0,   /* field[0] = title */
+};
+static const ProtobufCIntRange sfmedir__v1__case_claim__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__case_claim__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CaseClaim",
+  "CaseClaim",
+  "Sfmedir__V1__CaseClaim",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CaseClaim),
+  4,
+  sfmedir__v1__case_claim__field_descriptors,
+  sfmedir__v1__case_claim__field_indices_by_name,
+  1,  sfmedir__v1__case_claim__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__case_claim__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__target_outcome__field_descriptors[8] =
@@ -5348,7 +6228,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_entries_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[21] =
 {
   {
     "file_id",
@@ -5578,15 +6458,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "doubts",
+    140,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__FileEntry, n_doubts),
+    offsetof(Sfmedir__V1__FileEntry, doubts),
+    &sfmedir__v1__study_doubt__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "misnaming",
+    141,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileEntry, misnaming),
+    &sfmedir__v1__misnaming__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
   16,   /* field[16] = attributes */
   6,   /* field[6] = collection */
+  19,   /* field[19] = doubts */
   0,   /* field[0] = file_id */
   17,   /* field[17] = is_held */
   18,   /* field[18] = is_painted */
   10,   /* field[10] = is_unreadable */
   2,   /* field[2] = metadata */
+  20,   /* field[20] = misnaming */
   14,   /* field[14] = names_former_patient */
   15,   /* field[15] = patient */
   13,   /* field[13] = patient_id */
@@ -5600,13 +6506,14 @@ static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
   12,   /* field[12] = study_id */
   7,   /* field[7] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__file_entry__number_ranges[4 + 1] =
+static const ProtobufCIntRange sfmedir__v1__file_entry__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 20, 15 },
   { 30, 16 },
   { 40, 17 },
-  { 0, 19 }
+  { 140, 19 },
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
 {
@@ -5616,10 +6523,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
   "Sfmedir__V1__FileEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileEntry),
-  19,
+  21,
   sfmedir__v1__file_entry__field_descriptors,
   sfmedir__v1__file_entry__field_indices_by_name,
-  4,  sfmedir__v1__file_entry__number_ranges,
+  5,  sfmedir__v1__file_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__file_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -5954,6 +6861,712 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_out_import__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_out_import__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__carried__field_descriptors[8] =
+{
+  {
+    "subjects",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__Carried, n_subjects),
+    offsetof(Sfmedir__V1__Carried, subjects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "decision",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, decision),
+    &sfmedir__v1__carried_decision__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "doubt",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, doubt),
+    &sfmedir__v1__carried_doubt__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waiting_result",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, waiting_result),
+    &sfmedir__v1__carried_result__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "dataset",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, dataset),
+    &sfmedir__v1__dataset__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "dataset_case",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, dataset_case),
+    &sfmedir__v1__carried_case__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_file",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, removed_file),
+    &sfmedir__v1__carried_copy__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "kept_statements",
+    135,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, kept_statements),
+    &sfmedir__v1__kept_statements__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried__field_indices_by_name[] = {
+  4,   /* field[4] = dataset */
+  5,   /* field[5] = dataset_case */
+  1,   /* field[1] = decision */
+  2,   /* field[2] = doubt */
+  7,   /* field[7] = kept_statements */
+  6,   /* field[6] = removed_file */
+  0,   /* field[0] = subjects */
+  3,   /* field[3] = waiting_result */
+};
+static const ProtobufCIntRange sfmedir__v1__carried__number_ranges[2 + 1] =
+{
+  { 1, 0 },
+  { 135, 7 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Carried",
+  "Carried",
+  "Sfmedir__V1__Carried",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__Carried),
+  8,
+  sfmedir__v1__carried__field_descriptors,
+  sfmedir__v1__carried__field_indices_by_name,
+  2,  sfmedir__v1__carried__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__carried_decision__field_descriptors[6] =
+{
+  {
+    "scope",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedDecision, scope),
+    &sfmedir__v1__review_scope__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "verdict",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedDecision, verdict),
+    &sfmedir__v1__review_verdict__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "added",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CarriedDecision, n_added),
+    offsetof(Sfmedir__V1__CarriedDecision, added),
+    &sfmedir__v1__review_box__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "cleared",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CarriedDecision, n_cleared),
+    offsetof(Sfmedir__V1__CarriedDecision, cleared),
+    &sfmedir__v1__review_box__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "device",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedDecision, device),
+    &sfmedir__v1__review_device__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "diagnosis",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedDecision, diagnosis),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried_decision__field_indices_by_name[] = {
+  2,   /* field[2] = added */
+  3,   /* field[3] = cleared */
+  4,   /* field[4] = device */
+  5,   /* field[5] = diagnosis */
+  0,   /* field[0] = scope */
+  1,   /* field[1] = verdict */
+};
+static const ProtobufCIntRange sfmedir__v1__carried_decision__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried_decision__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CarriedDecision",
+  "CarriedDecision",
+  "Sfmedir__V1__CarriedDecision",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CarriedDecision),
+  6,
+  sfmedir__v1__carried_decision__field_descriptors,
+  sfmedir__v1__carried_decision__field_indices_by_name,
+  1,  sfmedir__v1__carried_decision__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried_decision__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__carried_doubt__field_descriptors[2] =
+{
+  {
+    "doubt",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedDoubt, doubt),
+    &sfmedir__v1__study_doubt__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_decided",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedDoubt, is_decided),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried_doubt__field_indices_by_name[] = {
+  0,   /* field[0] = doubt */
+  1,   /* field[1] = is_decided */
+};
+static const ProtobufCIntRange sfmedir__v1__carried_doubt__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried_doubt__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CarriedDoubt",
+  "CarriedDoubt",
+  "Sfmedir__V1__CarriedDoubt",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CarriedDoubt),
+  2,
+  sfmedir__v1__carried_doubt__field_descriptors,
+  sfmedir__v1__carried_doubt__field_indices_by_name,
+  1,  sfmedir__v1__carried_doubt__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried_doubt__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__carried_result__field_descriptors[3] =
+{
+  {
+    "change",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedResult, change),
+    &sfmedir__v1__label_change__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "received_at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedResult, received_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "position",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedResult, position),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried_result__field_indices_by_name[] = {
+  0,   /* field[0] = change */
+  2,   /* field[2] = position */
+  1,   /* field[1] = received_at_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__carried_result__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried_result__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CarriedResult",
+  "CarriedResult",
+  "Sfmedir__V1__CarriedResult",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CarriedResult),
+  3,
+  sfmedir__v1__carried_result__field_descriptors,
+  sfmedir__v1__carried_result__field_indices_by_name,
+  1,  sfmedir__v1__carried_result__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried_result__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__carried_case__field_descriptors[4] =
+{
+  {
+    "dataset_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedCase, dataset_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "name",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedCase, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedCase, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "content",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedCase, content),
+    &sfmedir__v1__dataset_case__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried_case__field_indices_by_name[] = {
+  3,   /* field[3] = content */
+  0,   /* field[0] = dataset_id */
+  1,   /* field[1] = name */
+  2,   /* field[2] = version */
+};
+static const ProtobufCIntRange sfmedir__v1__carried_case__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried_case__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CarriedCase",
+  "CarriedCase",
+  "Sfmedir__V1__CarriedCase",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CarriedCase),
+  4,
+  sfmedir__v1__carried_case__field_descriptors,
+  sfmedir__v1__carried_case__field_indices_by_name,
+  1,  sfmedir__v1__carried_case__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried_case__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__carried_copy__field_descriptors[5] =
+{
+  {
+    "path",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedCopy, path),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_name",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedCopy, file_name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_uid",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedCopy, instance_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_uid",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedCopy, study_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "labels",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CarriedCopy, n_labels),
+    offsetof(Sfmedir__V1__CarriedCopy, labels),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried_copy__field_indices_by_name[] = {
+  1,   /* field[1] = file_name */
+  2,   /* field[2] = instance_uid */
+  4,   /* field[4] = labels */
+  0,   /* field[0] = path */
+  3,   /* field[3] = study_uid */
+};
+static const ProtobufCIntRange sfmedir__v1__carried_copy__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried_copy__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CarriedCopy",
+  "CarriedCopy",
+  "Sfmedir__V1__CarriedCopy",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CarriedCopy),
+  5,
+  sfmedir__v1__carried_copy__field_descriptors,
+  sfmedir__v1__carried_copy__field_indices_by_name,
+  1,  sfmedir__v1__carried_copy__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried_copy__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__carried_part__field_descriptors[2] =
+{
+  {
+    "items",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CarriedPart, n_items),
+    offsetof(Sfmedir__V1__CarriedPart, items),
+    &sfmedir__v1__carried__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "omissions",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__CarriedPart, n_omissions),
+    offsetof(Sfmedir__V1__CarriedPart, omissions),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried_part__field_indices_by_name[] = {
+  0,   /* field[0] = items */
+  1,   /* field[1] = omissions */
+};
+static const ProtobufCIntRange sfmedir__v1__carried_part__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried_part__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CarriedPart",
+  "CarriedPart",
+  "Sfmedir__V1__CarriedPart",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CarriedPart),
+  2,
+  sfmedir__v1__carried_part__field_descriptors,
+  sfmedir__v1__carried_part__field_indices_by_name,
+  1,  sfmedir__v1__carried_part__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried_part__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__carried_import__field_descriptors[2] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CarriedImport, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "items",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CarriedImport, n_items),
+    offsetof(Sfmedir__V1__CarriedImport, items),
+    &sfmedir__v1__carried__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__carried_import__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = items */
+};
+static const ProtobufCIntRange sfmedir__v1__carried_import__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__carried_import__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CarriedImport",
+  "CarriedImport",
+  "Sfmedir__V1__CarriedImport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CarriedImport),
+  2,
+  sfmedir__v1__carried_import__field_descriptors,
+  sfmedir__v1__carried_import__field_indices_by_name,
+  1,  sfmedir__v1__carried_import__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__carried_import__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__finished_import__field_descriptors[2] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FinishedImport, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_digests",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__FinishedImport, n_file_digests),
+    offsetof(Sfmedir__V1__FinishedImport, file_digests),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__finished_import__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = file_digests */
+};
+static const ProtobufCIntRange sfmedir__v1__finished_import__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__finished_import__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FinishedImport",
+  "FinishedImport",
+  "Sfmedir__V1__FinishedImport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FinishedImport),
+  2,
+  sfmedir__v1__finished_import__field_descriptors,
+  sfmedir__v1__finished_import__field_indices_by_name,
+  1,  sfmedir__v1__finished_import__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__finished_import__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__removed_file_request__field_descriptors[1] =
+{
+  {
+    "file_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RemovedFileRequest, file_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__removed_file_request__field_indices_by_name[] = {
+  0,   /* field[0] = file_id */
+};
+static const ProtobufCIntRange sfmedir__v1__removed_file_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__removed_file_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RemovedFileRequest",
+  "RemovedFileRequest",
+  "Sfmedir__V1__RemovedFileRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RemovedFileRequest),
+  1,
+  sfmedir__v1__removed_file_request__field_descriptors,
+  sfmedir__v1__removed_file_request__field_indices_by_name,
+  1,  sfmedir__v1__removed_file_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__removed_file_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__head_status__field_descriptors[8] =
 {
   {
@@ -6199,7 +7812,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__job_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__job_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[26] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[28] =
 {
   {
     "node",
@@ -6513,6 +8126,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "studies_in_doubt",
+    140,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, studies_in_doubt),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "heads_with_objectors",
+    145,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__NodeStatusReply, n_heads_with_objectors),
+    offsetof(Sfmedir__V1__NodeStatusReply, heads_with_objectors),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -6525,6 +8162,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   21,   /* field[21] = findings */
   24,   /* field[24] = further_encoders */
   16,   /* field[16] = heads */
+  27,   /* field[27] = heads_with_objectors */
   3,   /* field[3] = image_key_version */
   11,   /* field[11] = index_complete_milliseconds */
   4,   /* field[4] = index_key_version */
@@ -6541,15 +8179,18 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   22,   /* field[22] = sentence_model */
   19,   /* field[19] = series_to_derive */
   10,   /* field[10] = stored_files */
+  26,   /* field[26] = studies_in_doubt */
 };
-static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[5 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[7 + 1] =
 {
   { 1, 0 },
   { 30, 19 },
   { 40, 20 },
   { 45, 22 },
   { 50, 24 },
-  { 0, 26 }
+  { 140, 26 },
+  { 145, 27 },
+  { 0, 28 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -6559,10 +8200,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  26,
+  28,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
-  5,  sfmedir__v1__node_status_reply__number_ranges,
+  7,  sfmedir__v1__node_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -6630,7 +8271,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__encoder_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__encoder_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__training_record__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__training_record__field_descriptors[5] =
 {
   {
     "campaign",
@@ -6680,17 +8321,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__training_record__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "target",
+    145,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingRecord, target),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__training_record__field_indices_by_name[] = {
   0,   /* field[0] = campaign */
   2,   /* field[2] = is_head */
   3,   /* field[3] = pictures */
+  4,   /* field[4] = target */
   1,   /* field[1] = terms_digest */
 };
-static const ProtobufCIntRange sfmedir__v1__training_record__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__training_record__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 145, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__training_record__descriptor =
 {
@@ -6700,10 +8355,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__training_record__descriptor =
   "Sfmedir__V1__TrainingRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__TrainingRecord),
-  4,
+  5,
   sfmedir__v1__training_record__field_descriptors,
   sfmedir__v1__training_record__field_indices_by_name,
-  1,  sfmedir__v1__training_record__number_ranges,
+  2,  sfmedir__v1__training_record__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__training_record__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -7265,19 +8920,90 @@ const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__training_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[52] =
+static const ProtobufCEnumValue sfmedir__v1__kept_state__enum_values_by_number[5] =
+{
+  { "KEPT_STATE_UNSPECIFIED", "SFMEDIR__V1__KEPT_STATE__KEPT_STATE_UNSPECIFIED", 0 },
+  { "KEPT_STATE_WAITING", "SFMEDIR__V1__KEPT_STATE__KEPT_STATE_WAITING", 1 },
+  { "KEPT_STATE_REJECTED", "SFMEDIR__V1__KEPT_STATE__KEPT_STATE_REJECTED", 2 },
+  { "KEPT_STATE_HELD", "SFMEDIR__V1__KEPT_STATE__KEPT_STATE_HELD", 3 },
+  { "KEPT_STATE_ENDED", "SFMEDIR__V1__KEPT_STATE__KEPT_STATE_ENDED", 4 },
+};
+static const ProtobufCIntRange sfmedir__v1__kept_state__value_ranges[] = {
+{0, 0},{0, 5}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__kept_state__enum_values_by_name[5] =
+{
+  { "KEPT_STATE_ENDED", 4 },
+  { "KEPT_STATE_HELD", 3 },
+  { "KEPT_STATE_REJECTED", 2 },
+  { "KEPT_STATE_UNSPECIFIED", 0 },
+  { "KEPT_STATE_WAITING", 1 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__kept_state__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptState",
+  "KeptState",
+  "Sfmedir__V1__KeptState",
+  "sfmedir.v1",
+  5,
+  sfmedir__v1__kept_state__enum_values_by_number,
+  5,
+  sfmedir__v1__kept_state__enum_values_by_name,
+  1,
+  sfmedir__v1__kept_state__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__import_state__enum_values_by_number[4] =
+{
+  { "IMPORT_STATE_UNSPECIFIED", "SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_UNSPECIFIED", 0 },
+  { "IMPORT_STATE_RUNNING", "SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_RUNNING", 1 },
+  { "IMPORT_STATE_ABANDONED", "SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_ABANDONED", 2 },
+  { "IMPORT_STATE_UNDONE", "SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_UNDONE", 3 },
+};
+static const ProtobufCIntRange sfmedir__v1__import_state__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__import_state__enum_values_by_name[4] =
+{
+  { "IMPORT_STATE_ABANDONED", 2 },
+  { "IMPORT_STATE_RUNNING", 1 },
+  { "IMPORT_STATE_UNDONE", 3 },
+  { "IMPORT_STATE_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__import_state__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ImportState",
+  "ImportState",
+  "Sfmedir__V1__ImportState",
+  "sfmedir.v1",
+  4,
+  sfmedir__v1__import_state__enum_values_by_number,
+  4,
+  sfmedir__v1__import_state__enum_values_by_name,
+  1,
+  sfmedir__v1__import_state__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[65] =
 {
   { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
   { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
   { "CheckInstances", &sfmedir__v1__check_instances_request__descriptor, &sfmedir__v1__check_instances_reply__descriptor },
   { "CheckBarred", &sfmedir__v1__check_barred_request__descriptor, &sfmedir__v1__check_barred_reply__descriptor },
   { "CompareStudies", &sfmedir__v1__compare_studies_request__descriptor, &sfmedir__v1__compare_studies_reply__descriptor },
+  { "DoubtRefiled", &sfmedir__v1__doubt_refiled_request__descriptor, &sfmedir__v1__doubt_refiled_reply__descriptor },
   { "CheckSpool", &sfmedir__v1__spool_question__descriptor, &sfmedir__v1__spool_answer__descriptor },
   { "GetBucketLag", &sfmedir__v1__empty__descriptor, &sfmedir__v1__bucket_lag__descriptor },
   { "Remove", &sfmedir__v1__remove_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "Restore", &sfmedir__v1__remove_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "ExportKeptOut", &sfmedir__v1__page_request__descriptor, &sfmedir__v1__kept_out_page__descriptor },
   { "ImportKeptOut", &sfmedir__v1__kept_out_import__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "ExportAttachments", &sfmedir__v1__empty__descriptor, &sfmedir__v1__carried_part__descriptor },
+  { "ExportRemovedFile", &sfmedir__v1__removed_file_request__descriptor, &sfmedir__v1__file_metadata__descriptor },
+  { "ImportAttachments", &sfmedir__v1__carried_import__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "FinishImport", &sfmedir__v1__finished_import__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "FindErasureSubjects", &sfmedir__v1__subject_target__descriptor, &sfmedir__v1__erasure_subjects__descriptor },
   { "Move", &sfmedir__v1__move_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "CheckPixels", &sfmedir__v1__check_pixels_request__descriptor, &sfmedir__v1__check_pixels_reply__descriptor },
@@ -7289,6 +9015,10 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "SplitPatient", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "MoveStudies", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "ConfirmPatients", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "ConfirmStudies", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "AcceptStatements", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "RejectStatements", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "ReadWaitingStatements", &sfmedir__v1__subject_target__descriptor, &sfmedir__v1__report_text__descriptor },
   { "ListReviewGroups", &sfmedir__v1__review_limit__descriptor, &sfmedir__v1__review_reply__descriptor },
   { "ListReviewPictures", &sfmedir__v1__review_selection__descriptor, &sfmedir__v1__review_reply__descriptor },
   { "ListReviewEvents", &sfmedir__v1__review_limit__descriptor, &sfmedir__v1__review_reply__descriptor },
@@ -7307,6 +9037,10 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "ImportHold", &sfmedir__v1__import_hold_request__descriptor, &sfmedir__v1__retention_reply__descriptor },
   { "SetLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "PreviewLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "BeginLabelImport", &sfmedir__v1__import_ticket__descriptor, &sfmedir__v1__empty__descriptor },
+  { "RenewLabelImport", &sfmedir__v1__import_ticket__descriptor, &sfmedir__v1__empty__descriptor },
+  { "FinishLabelImport", &sfmedir__v1__import_ticket__descriptor, &sfmedir__v1__empty__descriptor },
+  { "AbandonLabelImport", &sfmedir__v1__import_ticket__descriptor, &sfmedir__v1__abandoned_import__descriptor },
   { "ReadReport", &sfmedir__v1__label__descriptor, &sfmedir__v1__report_text__descriptor },
   { "ListWaitingReports", &sfmedir__v1__page_request__descriptor, &sfmedir__v1__waiting_report_page__descriptor },
   { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
@@ -7321,58 +9055,71 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
+  52,        /* AbandonLabelImport */
+  28,        /* AcceptStatements */
+  49,        /* BeginLabelImport */
   3,        /* CheckBarred */
-  48,        /* CheckExclusions */
+  61,        /* CheckExclusions */
   1,        /* CheckFiles */
   2,        /* CheckInstances */
-  13,        /* CheckPixels */
-  5,        /* CheckSpool */
-  47,        /* CheckUploads */
+  18,        /* CheckPixels */
+  6,        /* CheckSpool */
+  60,        /* CheckUploads */
   4,        /* CompareStudies */
-  46,        /* CompleteID */
-  31,        /* ConfirmDate */
-  21,        /* ConfirmPatients */
-  50,        /* ContributeToHead */
-  25,        /* DecideReview */
-  36,        /* ExportHolds */
-  9,        /* ExportKeptOut */
-  11,        /* FindErasureSubjects */
-  33,        /* FindHolds */
-  6,        /* GetBucketLag */
-  17,        /* GetPatients */
-  14,        /* GetPixelStatus */
-  42,        /* History */
-  37,        /* ImportHold */
-  10,        /* ImportKeptOut */
-  29,        /* ImportRule */
-  30,        /* ListDue */
-  45,        /* ListEntries */
-  32,        /* ListHolds */
-  16,        /* ListObjections */
-  24,        /* ListReviewEvents */
-  22,        /* ListReviewGroups */
-  23,        /* ListReviewPictures */
-  26,        /* ListRules */
-  41,        /* ListWaitingReports */
-  18,        /* MergePatients */
-  12,        /* Move */
-  20,        /* MoveStudies */
-  51,        /* OwnerStatus */
-  34,        /* PlaceHolds */
-  43,        /* PlanUndo */
-  39,        /* PreviewLabels */
-  40,        /* ReadReport */
-  49,        /* RecordTraining */
-  35,        /* ReleaseHold */
-  7,        /* Remove */
-  28,        /* RemoveRule */
-  8,        /* Restore */
-  38,        /* SetLabels */
-  27,        /* SetRule */
-  19,        /* SplitPatient */
+  59,        /* CompleteID */
+  40,        /* ConfirmDate */
+  26,        /* ConfirmPatients */
+  27,        /* ConfirmStudies */
+  63,        /* ContributeToHead */
+  34,        /* DecideReview */
+  5,        /* DoubtRefiled */
+  12,        /* ExportAttachments */
+  45,        /* ExportHolds */
+  10,        /* ExportKeptOut */
+  13,        /* ExportRemovedFile */
+  16,        /* FindErasureSubjects */
+  42,        /* FindHolds */
+  15,        /* FinishImport */
+  51,        /* FinishLabelImport */
+  7,        /* GetBucketLag */
+  22,        /* GetPatients */
+  19,        /* GetPixelStatus */
+  55,        /* History */
+  14,        /* ImportAttachments */
+  46,        /* ImportHold */
+  11,        /* ImportKeptOut */
+  38,        /* ImportRule */
+  39,        /* ListDue */
+  58,        /* ListEntries */
+  41,        /* ListHolds */
+  21,        /* ListObjections */
+  33,        /* ListReviewEvents */
+  31,        /* ListReviewGroups */
+  32,        /* ListReviewPictures */
+  35,        /* ListRules */
+  54,        /* ListWaitingReports */
+  23,        /* MergePatients */
+  17,        /* Move */
+  25,        /* MoveStudies */
+  64,        /* OwnerStatus */
+  43,        /* PlaceHolds */
+  56,        /* PlanUndo */
+  48,        /* PreviewLabels */
+  53,        /* ReadReport */
+  30,        /* ReadWaitingStatements */
+  62,        /* RecordTraining */
+  29,        /* RejectStatements */
+  44,        /* ReleaseHold */
+  8,        /* Remove */
+  37,        /* RemoveRule */
+  50,        /* RenewLabelImport */
+  9,        /* Restore */
+  47,        /* SetLabels */
+  36,        /* SetRule */
+  24,        /* SplitPatient */
   0,        /* Store */
-  44,        /* Undo */
-  15         /* Withhold */
+  57,        /* Undo */
+  20         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
 {
@@ -7381,7 +9128,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  52,
+  65,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

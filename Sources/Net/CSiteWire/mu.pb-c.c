@@ -5000,7 +5000,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__purpose__descriptor =
   sfmedir__v1__purpose__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCEnumValue sfmedir__v1__omission_reason__enum_values_by_number[10] =
+static const ProtobufCEnumValue sfmedir__v1__omission_reason__enum_values_by_number[12] =
 {
   { "OMISSION_REASON_UNSPECIFIED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_UNSPECIFIED", 0 },
   { "OMISSION_REASON_WITHHELD", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_WITHHELD", 1 },
@@ -5012,17 +5012,21 @@ static const ProtobufCEnumValue sfmedir__v1__omission_reason__enum_values_by_num
   { "OMISSION_REASON_BLOCKED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_BLOCKED", 7 },
   { "OMISSION_REASON_CHECK_FAILED", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_CHECK_FAILED", 8 },
   { "OMISSION_REASON_NO_DETECTOR", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NO_DETECTOR", 9 },
+  { "OMISSION_REASON_IN_DOUBT", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_IN_DOUBT", 140 },
+  { "OMISSION_REASON_OTHER_PERSON", "SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_OTHER_PERSON", 141 },
 };
 static const ProtobufCIntRange sfmedir__v1__omission_reason__value_ranges[] = {
-{0, 0},{0, 10}
+{0, 0},{140, 10},{0, 12}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__omission_reason__enum_values_by_name[10] =
+static const ProtobufCEnumValueIndex sfmedir__v1__omission_reason__enum_values_by_name[12] =
 {
   { "OMISSION_REASON_BLOCKED", 7 },
   { "OMISSION_REASON_CHECK_FAILED", 8 },
   { "OMISSION_REASON_HEAD", 6 },
+  { "OMISSION_REASON_IN_DOUBT", 10 },
   { "OMISSION_REASON_NOT_PSEUDONYMISED", 2 },
   { "OMISSION_REASON_NO_DETECTOR", 9 },
+  { "OMISSION_REASON_OTHER_PERSON", 11 },
   { "OMISSION_REASON_PIXELS", 3 },
   { "OMISSION_REASON_UNCHECKED", 5 },
   { "OMISSION_REASON_UNREADABLE", 4 },
@@ -5036,11 +5040,11 @@ const ProtobufCEnumDescriptor sfmedir__v1__omission_reason__descriptor =
   "OmissionReason",
   "Sfmedir__V1__OmissionReason",
   "sfmedir.v1",
-  10,
+  12,
   sfmedir__v1__omission_reason__enum_values_by_number,
-  10,
+  12,
   sfmedir__v1__omission_reason__enum_values_by_name,
-  1,
+  2,
   sfmedir__v1__omission_reason__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

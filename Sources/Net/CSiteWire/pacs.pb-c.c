@@ -569,7 +569,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__refused_count__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__refused_count__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__compare_pacs_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__compare_pacs_request__field_descriptors[9] =
 {
   {
     "pacs",
@@ -667,21 +667,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__compare_pacs_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "restarts",
+    155,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsRequest, restarts),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__compare_pacs_request__field_indices_by_name[] = {
   7,   /* field[7] = comparison */
   1,   /* field[1] = kind */
   0,   /* field[0] = pacs */
   5,   /* field[5] = reads_content */
+  8,   /* field[8] = restarts */
   6,   /* field[6] = seconds */
   2,   /* field[2] = since */
   3,   /* field[3] = until */
   4,   /* field[4] = without_undated */
 };
-static const ProtobufCIntRange sfmedir__v1__compare_pacs_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__compare_pacs_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 155, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__compare_pacs_request__descriptor =
 {
@@ -691,14 +705,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__compare_pacs_request__descriptor =
   "Sfmedir__V1__ComparePacsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ComparePacsRequest),
-  8,
+  9,
   sfmedir__v1__compare_pacs_request__field_descriptors,
   sfmedir__v1__compare_pacs_request__field_indices_by_name,
-  1,  sfmedir__v1__compare_pacs_request__number_ranges,
+  2,  sfmedir__v1__compare_pacs_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__compare_pacs_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__compared_study__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__compared_study__field_descriptors[10] =
 {
   {
     "study_uid",
@@ -808,6 +822,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__compared_study__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_refiled",
+    155,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparedStudy, is_refiled),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__compared_study__field_indices_by_name[] = {
   1,   /* field[1] = date */
@@ -815,15 +841,17 @@ static const unsigned sfmedir__v1__compared_study__field_indices_by_name[] = {
   4,   /* field[4] = fetched */
   2,   /* field[2] = instances */
   8,   /* field[8] = is_cut */
+  9,   /* field[9] = is_refiled */
   3,   /* field[3] = missing */
   7,   /* field[7] = problem */
   6,   /* field[6] = removed */
   0,   /* field[0] = study_uid */
 };
-static const ProtobufCIntRange sfmedir__v1__compared_study__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__compared_study__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 155, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__compared_study__descriptor =
 {
@@ -833,14 +861,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__compared_study__descriptor =
   "Sfmedir__V1__ComparedStudy",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ComparedStudy),
-  9,
+  10,
   sfmedir__v1__compared_study__field_descriptors,
   sfmedir__v1__compared_study__field_indices_by_name,
-  1,  sfmedir__v1__compared_study__number_ranges,
+  2,  sfmedir__v1__compared_study__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__compared_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__compare_pacs_reply__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__compare_pacs_reply__field_descriptors[11] =
 {
   {
     "comparison",
@@ -950,22 +978,49 @@ static const ProtobufCFieldDescriptor sfmedir__v1__compare_pacs_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "compared_objects",
+    155,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, compared_objects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "resumed_from_milliseconds",
+    156,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ComparePacsReply, resumed_from_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__compare_pacs_reply__field_indices_by_name[] = {
   7,   /* field[7] = certificates */
+  9,   /* field[9] = compared_objects */
   0,   /* field[0] = comparison */
   1,   /* field[1] = expected_studies */
   3,   /* field[3] = instance_uids */
   8,   /* field[8] = is_last */
   5,   /* field[5] = page */
+  10,   /* field[10] = resumed_from_milliseconds */
   6,   /* field[6] = signature */
   4,   /* field[4] = statement */
   2,   /* field[2] = studies */
 };
-static const ProtobufCIntRange sfmedir__v1__compare_pacs_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__compare_pacs_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 155, 9 },
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__compare_pacs_reply__descriptor =
 {
@@ -975,10 +1030,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__compare_pacs_reply__descriptor =
   "Sfmedir__V1__ComparePacsReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ComparePacsReply),
-  9,
+  11,
   sfmedir__v1__compare_pacs_reply__field_descriptors,
   sfmedir__v1__compare_pacs_reply__field_indices_by_name,
-  1,  sfmedir__v1__compare_pacs_reply__number_ranges,
+  2,  sfmedir__v1__compare_pacs_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__compare_pacs_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -37,6 +37,30 @@ void   sfmedir__v1__patient_report__init
   static const Sfmedir__V1__PatientReport init_value = SFMEDIR__V1__PATIENT_REPORT__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__study_doubt__init
+                     (Sfmedir__V1__StudyDoubt         *message)
+{
+  static const Sfmedir__V1__StudyDoubt init_value = SFMEDIR__V1__STUDY_DOUBT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__study_doubts__init
+                     (Sfmedir__V1__StudyDoubts         *message)
+{
+  static const Sfmedir__V1__StudyDoubts init_value = SFMEDIR__V1__STUDY_DOUBTS__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__shares_examined__init
+                     (Sfmedir__V1__SharesExamined         *message)
+{
+  static const Sfmedir__V1__SharesExamined init_value = SFMEDIR__V1__SHARES_EXAMINED__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__lists_followed__init
+                     (Sfmedir__V1__ListsFollowed         *message)
+{
+  static const Sfmedir__V1__ListsFollowed init_value = SFMEDIR__V1__LISTS_FOLLOWED__INIT;
+  *message = init_value;
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__patient_alias__field_descriptors[6] =
 {
   {
@@ -295,7 +319,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_record__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_record__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descriptors[10] =
 {
   {
     "study_id",
@@ -405,24 +429,38 @@ static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "doubts",
+    140,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PatientStudy, n_doubts),
+    offsetof(Sfmedir__V1__PatientStudy, doubts),
+    &sfmedir__v1__study_doubt__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__patient_study__field_indices_by_name[] = {
   3,   /* field[3] = accession */
   5,   /* field[5] = counts */
   1,   /* field[1] = date */
   2,   /* field[2] = description */
+  9,   /* field[9] = doubts */
   8,   /* field[8] = hold_ids */
   4,   /* field[4] = modalities */
   7,   /* field[7] = named_ids */
   6,   /* field[6] = stated */
   0,   /* field[0] = study_id */
 };
-static const ProtobufCIntRange sfmedir__v1__patient_study__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__patient_study__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 12, 7 },
   { 60, 8 },
-  { 0, 9 }
+  { 140, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__patient_study__descriptor =
 {
@@ -432,10 +470,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_study__descriptor =
   "Sfmedir__V1__PatientStudy",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PatientStudy),
-  9,
+  10,
   sfmedir__v1__patient_study__field_descriptors,
   sfmedir__v1__patient_study__field_indices_by_name,
-  3,  sfmedir__v1__patient_study__number_ranges,
+  4,  sfmedir__v1__patient_study__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__patient_study__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -530,6 +568,197 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__study_doubt__field_descriptors[3] =
+{
+  {
+    "reason",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyDoubt, reason),
+    &sfmedir__v1__study_doubt_reason__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "other_study",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyDoubt, other_study),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "other_patient",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyDoubt, other_patient),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__study_doubt__field_indices_by_name[] = {
+  2,   /* field[2] = other_patient */
+  1,   /* field[1] = other_study */
+  0,   /* field[0] = reason */
+};
+static const ProtobufCIntRange sfmedir__v1__study_doubt__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__study_doubt__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StudyDoubt",
+  "StudyDoubt",
+  "Sfmedir__V1__StudyDoubt",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StudyDoubt),
+  3,
+  sfmedir__v1__study_doubt__field_descriptors,
+  sfmedir__v1__study_doubt__field_indices_by_name,
+  1,  sfmedir__v1__study_doubt__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__study_doubt__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__study_doubts__field_descriptors[2] =
+{
+  {
+    "open",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StudyDoubts, n_open),
+    offsetof(Sfmedir__V1__StudyDoubts, open),
+    &sfmedir__v1__study_doubt__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "decided",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StudyDoubts, n_decided),
+    offsetof(Sfmedir__V1__StudyDoubts, decided),
+    &sfmedir__v1__study_doubt__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__study_doubts__field_indices_by_name[] = {
+  1,   /* field[1] = decided */
+  0,   /* field[0] = open */
+};
+static const ProtobufCIntRange sfmedir__v1__study_doubts__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__study_doubts__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StudyDoubts",
+  "StudyDoubts",
+  "Sfmedir__V1__StudyDoubts",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StudyDoubts),
+  2,
+  sfmedir__v1__study_doubts__field_descriptors,
+  sfmedir__v1__study_doubts__field_indices_by_name,
+  1,  sfmedir__v1__study_doubts__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__study_doubts__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__shares_examined__field_descriptors[1] =
+{
+  {
+    "rules",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SharesExamined, rules),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__shares_examined__field_indices_by_name[] = {
+  0,   /* field[0] = rules */
+};
+static const ProtobufCIntRange sfmedir__v1__shares_examined__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__shares_examined__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SharesExamined",
+  "SharesExamined",
+  "Sfmedir__V1__SharesExamined",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SharesExamined),
+  1,
+  sfmedir__v1__shares_examined__field_descriptors,
+  sfmedir__v1__shares_examined__field_indices_by_name,
+  1,  sfmedir__v1__shares_examined__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__shares_examined__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__lists_followed__field_descriptors[1] =
+{
+  {
+    "rules",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListsFollowed, rules),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__lists_followed__field_indices_by_name[] = {
+  0,   /* field[0] = rules */
+};
+static const ProtobufCIntRange sfmedir__v1__lists_followed__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__lists_followed__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListsFollowed",
+  "ListsFollowed",
+  "Sfmedir__V1__ListsFollowed",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListsFollowed),
+  1,
+  sfmedir__v1__lists_followed__field_descriptors,
+  sfmedir__v1__lists_followed__field_indices_by_name,
+  1,  sfmedir__v1__lists_followed__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__lists_followed__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue sfmedir__v1__doubt_reason__enum_values_by_number[6] =
 {
   { "DOUBT_REASON_UNSPECIFIED", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_UNSPECIFIED", 0 },
@@ -564,5 +793,69 @@ const ProtobufCEnumDescriptor sfmedir__v1__doubt_reason__descriptor =
   sfmedir__v1__doubt_reason__enum_values_by_name,
   1,
   sfmedir__v1__doubt_reason__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__study_doubt_reason__enum_values_by_number[5] =
+{
+  { "STUDY_DOUBT_REASON_UNSPECIFIED", "SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_UNSPECIFIED", 0 },
+  { "STUDY_DOUBT_REASON_REFILED", "SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_REFILED", 1 },
+  { "STUDY_DOUBT_REASON_TAKEN_BACK", "SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_TAKEN_BACK", 2 },
+  { "STUDY_DOUBT_REASON_STATEMENTS", "SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_STATEMENTS", 3 },
+  { "STUDY_DOUBT_REASON_UNFINISHED_IMPORT", "SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_UNFINISHED_IMPORT", 150 },
+};
+static const ProtobufCIntRange sfmedir__v1__study_doubt_reason__value_ranges[] = {
+{0, 0},{150, 4},{0, 5}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__study_doubt_reason__enum_values_by_name[5] =
+{
+  { "STUDY_DOUBT_REASON_REFILED", 1 },
+  { "STUDY_DOUBT_REASON_STATEMENTS", 3 },
+  { "STUDY_DOUBT_REASON_TAKEN_BACK", 2 },
+  { "STUDY_DOUBT_REASON_UNFINISHED_IMPORT", 4 },
+  { "STUDY_DOUBT_REASON_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__study_doubt_reason__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StudyDoubtReason",
+  "StudyDoubtReason",
+  "Sfmedir__V1__StudyDoubtReason",
+  "sfmedir.v1",
+  5,
+  sfmedir__v1__study_doubt_reason__enum_values_by_number,
+  5,
+  sfmedir__v1__study_doubt_reason__enum_values_by_name,
+  2,
+  sfmedir__v1__study_doubt_reason__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__misnaming__enum_values_by_number[3] =
+{
+  { "MISNAMING_UNSPECIFIED", "SFMEDIR__V1__MISNAMING__MISNAMING_UNSPECIFIED", 0 },
+  { "MISNAMING_NAME", "SFMEDIR__V1__MISNAMING__MISNAMING_NAME", 1 },
+  { "MISNAMING_VALUES", "SFMEDIR__V1__MISNAMING__MISNAMING_VALUES", 2 },
+};
+static const ProtobufCIntRange sfmedir__v1__misnaming__value_ranges[] = {
+{0, 0},{0, 3}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__misnaming__enum_values_by_name[3] =
+{
+  { "MISNAMING_NAME", 1 },
+  { "MISNAMING_UNSPECIFIED", 0 },
+  { "MISNAMING_VALUES", 2 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__misnaming__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Misnaming",
+  "Misnaming",
+  "Sfmedir__V1__Misnaming",
+  "sfmedir.v1",
+  3,
+  sfmedir__v1__misnaming__enum_values_by_number,
+  3,
+  sfmedir__v1__misnaming__enum_values_by_name,
+  1,
+  sfmedir__v1__misnaming__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

@@ -25,6 +25,18 @@ void   sfmedir__v1__review_decision__init
   static const Sfmedir__V1__ReviewDecision init_value = SFMEDIR__V1__REVIEW_DECISION__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__picture_name__init
+                     (Sfmedir__V1__PictureName         *message)
+{
+  static const Sfmedir__V1__PictureName init_value = SFMEDIR__V1__PICTURE_NAME__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__kept_protection__init
+                     (Sfmedir__V1__KeptProtection         *message)
+{
+  static const Sfmedir__V1__KeptProtection init_value = SFMEDIR__V1__KEPT_PROTECTION__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__review_work__init
                      (Sfmedir__V1__ReviewWork         *message)
 {
@@ -258,7 +270,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__review_device__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__review_device__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__review_decision__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__review_decision__field_descriptors[9] =
 {
   {
     "scope",
@@ -332,19 +344,59 @@ static const ProtobufCFieldDescriptor sfmedir__v1__review_decision__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "overruled",
+    145,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ReviewDecision, n_overruled),
+    offsetof(Sfmedir__V1__ReviewDecision, overruled),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "seen_until_milliseconds",
+    146,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReviewDecision, seen_until_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "device",
+    147,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReviewDecision, device),
+    &sfmedir__v1__review_device__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__review_decision__field_indices_by_name[] = {
   3,   /* field[3] = added */
   4,   /* field[4] = cleared */
+  8,   /* field[8] = device */
+  6,   /* field[6] = overruled */
   0,   /* field[0] = scope */
+  7,   /* field[7] = seen_until_milliseconds */
   1,   /* field[1] = subject */
   5,   /* field[5] = title */
   2,   /* field[2] = verdict */
 };
-static const ProtobufCIntRange sfmedir__v1__review_decision__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__review_decision__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 145, 6 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__review_decision__descriptor =
 {
@@ -354,11 +406,139 @@ const ProtobufCMessageDescriptor sfmedir__v1__review_decision__descriptor =
   "Sfmedir__V1__ReviewDecision",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReviewDecision),
-  6,
+  9,
   sfmedir__v1__review_decision__field_descriptors,
   sfmedir__v1__review_decision__field_indices_by_name,
-  1,  sfmedir__v1__review_decision__number_ranges,
+  2,  sfmedir__v1__review_decision__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__review_decision__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__picture_name__field_descriptors[2] =
+{
+  {
+    "instance",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PictureName, instance),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pixels",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PictureName, pixels),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__picture_name__field_indices_by_name[] = {
+  0,   /* field[0] = instance */
+  1,   /* field[1] = pixels */
+};
+static const ProtobufCIntRange sfmedir__v1__picture_name__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__picture_name__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PictureName",
+  "PictureName",
+  "Sfmedir__V1__PictureName",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PictureName),
+  2,
+  sfmedir__v1__picture_name__field_descriptors,
+  sfmedir__v1__picture_name__field_indices_by_name,
+  1,  sfmedir__v1__picture_name__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__picture_name__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__kept_protection__field_descriptors[4] =
+{
+  {
+    "series",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptProtection, series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "decision",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptProtection, decision),
+    &sfmedir__v1__review_decision__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pictures",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeptProtection, n_pictures),
+    offsetof(Sfmedir__V1__KeptProtection, pictures),
+    &sfmedir__v1__picture_name__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "part",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptProtection, part),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__kept_protection__field_indices_by_name[] = {
+  1,   /* field[1] = decision */
+  3,   /* field[3] = part */
+  2,   /* field[2] = pictures */
+  0,   /* field[0] = series */
+};
+static const ProtobufCIntRange sfmedir__v1__kept_protection__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__kept_protection__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptProtection",
+  "KeptProtection",
+  "Sfmedir__V1__KeptProtection",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeptProtection),
+  4,
+  sfmedir__v1__kept_protection__field_descriptors,
+  sfmedir__v1__kept_protection__field_indices_by_name,
+  1,  sfmedir__v1__kept_protection__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__kept_protection__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__review_work__field_descriptors[2] =

@@ -25,6 +25,12 @@ void   sfmedir__v1__tombstones__init
   static const Sfmedir__V1__Tombstones init_value = SFMEDIR__V1__TOMBSTONES__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__picture_samples__init
+                     (Sfmedir__V1__PictureSamples         *message)
+{
+  static const Sfmedir__V1__PictureSamples init_value = SFMEDIR__V1__PICTURE_SAMPLES__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__whole_removal__init
                      (Sfmedir__V1__WholeRemoval         *message)
 {
@@ -127,7 +133,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__version_digest__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__version_digest__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__instance_tombstone__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__instance_tombstone__field_descriptors[6] =
 {
   {
     "instance_token",
@@ -189,18 +195,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__instance_tombstone__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "replaced_by",
+    155,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceTombstone, replaced_by),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__instance_tombstone__field_indices_by_name[] = {
   3,   /* field[3] = at_milliseconds */
   2,   /* field[2] = departure */
   1,   /* field[1] = file_id */
   0,   /* field[0] = instance_token */
+  5,   /* field[5] = replaced_by */
   4,   /* field[4] = version */
 };
-static const ProtobufCIntRange sfmedir__v1__instance_tombstone__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__instance_tombstone__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 155, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__instance_tombstone__descriptor =
 {
@@ -210,10 +230,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__instance_tombstone__descriptor =
   "Sfmedir__V1__InstanceTombstone",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__InstanceTombstone),
-  5,
+  6,
   sfmedir__v1__instance_tombstone__field_descriptors,
   sfmedir__v1__instance_tombstone__field_indices_by_name,
-  1,  sfmedir__v1__instance_tombstone__number_ranges,
+  2,  sfmedir__v1__instance_tombstone__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__instance_tombstone__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -266,6 +286,44 @@ const ProtobufCMessageDescriptor sfmedir__v1__tombstones__descriptor =
   sfmedir__v1__tombstones__field_indices_by_name,
   1,  sfmedir__v1__tombstones__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__tombstones__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__picture_samples__field_descriptors[1] =
+{
+  {
+    "listed_by",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__PictureSamples, n_listed_by),
+    offsetof(Sfmedir__V1__PictureSamples, listed_by),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__picture_samples__field_indices_by_name[] = {
+  0,   /* field[0] = listed_by */
+};
+static const ProtobufCIntRange sfmedir__v1__picture_samples__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__picture_samples__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PictureSamples",
+  "PictureSamples",
+  "Sfmedir__V1__PictureSamples",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PictureSamples),
+  1,
+  sfmedir__v1__picture_samples__field_descriptors,
+  sfmedir__v1__picture_samples__field_indices_by_name,
+  1,  sfmedir__v1__picture_samples__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__picture_samples__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__whole_removal__field_descriptors[2] =

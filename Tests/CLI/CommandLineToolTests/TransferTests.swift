@@ -88,8 +88,9 @@ import Testing
     let content = DatasetCase(number: 1, person: 1, split: .train)
     let one = CarriedCase(datasetID: Self.setID, name: "paper", version: 1, content: content)
     let set = Dataset(id: Self.setID, name: "paper", version: 1, shares: [100, 0, 0], cases: 1)
-    for item in [Carried(subjects: [digest], value: .datasetCase(one)), .init(value: .dataset(set))]
-    {
+    for item in [
+      Carried(subjects: [digest], value: .datasetCase(one)), .init(value: .dataset(set)),
+    ] {
       #expect(try await old.site.take([item])[0].failure == nil)
     }
   }

@@ -69,11 +69,12 @@ import Testing
     }
   }
 
-  @Test(arguments: [
-    ([.accession: "B"], false), ([.patientName: "Alberts^Anna"], false),
-    ([.patientName: "Albers^Ana"], false), ([.birthDate: "19580741"], false),
-    ([.patientID: "101"], false), ([.patientName: "Albers^Berta"], true), (Person.bernd, true),
-  ] as [(Person, Bool)], [1, 2])
+  @Test(
+    arguments: [
+      ([.accession: "B"], false), ([.patientName: "Alberts^Anna"], false),
+      ([.patientName: "Albers^Ana"], false), ([.birthDate: "19580741"], false),
+      ([.patientID: "101"], false), ([.patientName: "Albers^Berta"], true), (Person.bernd, true),
+    ] as [(Person, Bool)], [1, 2])
   func onlyAnotherPersonIsOne(correction: (Person, Bool), studies: Int) async throws {
     for number in 1...studies { try await fixture.study(number, of: .anna) }
     #expect(witness.take() == [])

@@ -128,10 +128,15 @@ struct  Sfmedir__V1__Dataset
    */
   ProtobufCBinaryData request;
   uint32_t seed;
+  /*
+   * The digests that the set has had in other clusters.
+   */
+  size_t n_former_digests;
+  ProtobufCBinaryData *former_digests;
 };
 #define SFMEDIR__V1__DATASET__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dataset__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0, 0, {0,NULL}, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0, 0, {0,NULL}, 0, 0,NULL }
 
 
 /*

@@ -77,10 +77,19 @@ struct  Sfmedir__V1__FileFinding
    * Whether a person has added boxes, which no rule removes.
    */
   protobuf_c_boolean has_added_boxes;
+  /*
+   * The token of its pixels. One zero byte: they prove nothing. Empty: it is unknown.
+   */
+  ProtobufCBinaryData pixels;
+  /*
+   * When an earlier file of the series with the same pixels was stored, in milliseconds since 1970
+   * by the masters' clock; or 0.
+   */
+  uint64_t first_stored_milliseconds;
 };
 #define SFMEDIR__V1__FILE_FINDING__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_finding__descriptor) \
-    , {0,NULL}, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0 }
+    , {0,NULL}, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0, {0,NULL}, 0 }
 
 
 /*
@@ -144,10 +153,31 @@ struct  Sfmedir__V1__SeriesCheck
    * The number of checks in a row in which a file has failed.
    */
   uint32_t failures;
+  /*
+   * The version of the rules that have applied decisions; 0 before format 3.
+   */
+  uint32_t folding;
+  /*
+   * With `pages`: the first 4 bytes of the id of each file that does not leave unchanged.
+   */
+  ProtobufCBinaryData altered;
+  /*
+   * Whether those files are too many for `altered`.
+   */
+  protobuf_c_boolean has_many_altered;
+  /*
+   * The decisions about other series that cover this one as a whole (KeptProtection.source).
+   */
+  size_t n_adopted;
+  ProtobufCBinaryData *adopted;
+  /*
+   * Changes with the decisions about other copies. Empty: none apply.
+   */
+  ProtobufCBinaryData borrowed_digest;
 };
 #define SFMEDIR__V1__SERIES_CHECK__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_check__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, NULL, 0,NULL, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, NULL, 0,NULL, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, {0,NULL}, 0, 0,NULL, {0,NULL} }
 
 
 /*

@@ -11,6 +11,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "datasets.pb-c.h"
 #include "findings.pb-c.h"
 #include "gate.pb-c.h"
 #include "mcs.pb-c.h"
@@ -36,6 +37,9 @@ typedef struct Sfmedir__V1__CheckFilesReply Sfmedir__V1__CheckFilesReply;
 typedef struct Sfmedir__V1__ListedStudy Sfmedir__V1__ListedStudy;
 typedef struct Sfmedir__V1__ListedSeries Sfmedir__V1__ListedSeries;
 typedef struct Sfmedir__V1__StoredStudy Sfmedir__V1__StoredStudy;
+typedef struct Sfmedir__V1__StoredSeries Sfmedir__V1__StoredSeries;
+typedef struct Sfmedir__V1__DoubtRefiledRequest Sfmedir__V1__DoubtRefiledRequest;
+typedef struct Sfmedir__V1__DoubtRefiledReply Sfmedir__V1__DoubtRefiledReply;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
 typedef struct Sfmedir__V1__SpoolQuestion Sfmedir__V1__SpoolQuestion;
 typedef struct Sfmedir__V1__SpooledInstance Sfmedir__V1__SpooledInstance;
@@ -52,8 +56,14 @@ typedef struct Sfmedir__V1__PatientDay Sfmedir__V1__PatientDay;
 typedef struct Sfmedir__V1__PatientDescription Sfmedir__V1__PatientDescription;
 typedef struct Sfmedir__V1__LabelChange Sfmedir__V1__LabelChange;
 typedef struct Sfmedir__V1__WaitingPart Sfmedir__V1__WaitingPart;
+typedef struct Sfmedir__V1__KeptStatements Sfmedir__V1__KeptStatements;
 typedef struct Sfmedir__V1__WaitingReport Sfmedir__V1__WaitingReport;
 typedef struct Sfmedir__V1__LabelRequest Sfmedir__V1__LabelRequest;
+typedef struct Sfmedir__V1__ImportTicket Sfmedir__V1__ImportTicket;
+typedef struct Sfmedir__V1__OpenImport Sfmedir__V1__OpenImport;
+typedef struct Sfmedir__V1__ImportLease Sfmedir__V1__ImportLease;
+typedef struct Sfmedir__V1__AbandonedImport Sfmedir__V1__AbandonedImport;
+typedef struct Sfmedir__V1__CaseClaim Sfmedir__V1__CaseClaim;
 typedef struct Sfmedir__V1__TargetOutcome Sfmedir__V1__TargetOutcome;
 typedef struct Sfmedir__V1__ChangeReply Sfmedir__V1__ChangeReply;
 typedef struct Sfmedir__V1__RemoveRequest Sfmedir__V1__RemoveRequest;
@@ -84,6 +94,16 @@ typedef struct Sfmedir__V1__PageRequest Sfmedir__V1__PageRequest;
 typedef struct Sfmedir__V1__WaitingReportPage Sfmedir__V1__WaitingReportPage;
 typedef struct Sfmedir__V1__KeptOutPage Sfmedir__V1__KeptOutPage;
 typedef struct Sfmedir__V1__KeptOutImport Sfmedir__V1__KeptOutImport;
+typedef struct Sfmedir__V1__Carried Sfmedir__V1__Carried;
+typedef struct Sfmedir__V1__CarriedDecision Sfmedir__V1__CarriedDecision;
+typedef struct Sfmedir__V1__CarriedDoubt Sfmedir__V1__CarriedDoubt;
+typedef struct Sfmedir__V1__CarriedResult Sfmedir__V1__CarriedResult;
+typedef struct Sfmedir__V1__CarriedCase Sfmedir__V1__CarriedCase;
+typedef struct Sfmedir__V1__CarriedCopy Sfmedir__V1__CarriedCopy;
+typedef struct Sfmedir__V1__CarriedPart Sfmedir__V1__CarriedPart;
+typedef struct Sfmedir__V1__CarriedImport Sfmedir__V1__CarriedImport;
+typedef struct Sfmedir__V1__FinishedImport Sfmedir__V1__FinishedImport;
+typedef struct Sfmedir__V1__RemovedFileRequest Sfmedir__V1__RemovedFileRequest;
 typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
 typedef struct Sfmedir__V1__JobStatus Sfmedir__V1__JobStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
@@ -98,6 +118,39 @@ typedef struct Sfmedir__V1__TrainingAnswer Sfmedir__V1__TrainingAnswer;
 
 /* --- enums --- */
 
+/*
+ * Why reports or diagnoses are kept apart from their study.
+ */
+typedef enum _Sfmedir__V1__KeptState {
+  SFMEDIR__V1__KEPT_STATE__KEPT_STATE_UNSPECIFIED = 0,
+  /*
+   * The study has gone to another person, and staff have not decided.
+   */
+  SFMEDIR__V1__KEPT_STATE__KEPT_STATE_WAITING = 1,
+  /*
+   * Staff have decided that the statements do not belong to the study.
+   */
+  SFMEDIR__V1__KEPT_STATE__KEPT_STATE_REJECTED = 2,
+  /*
+   * A legal hold keeps a report that was corrected, withdrawn, replaced or removed.
+   */
+  SFMEDIR__V1__KEPT_STATE__KEPT_STATE_HELD = 3,
+  /*
+   * Nothing is kept any more. The row stays until its former versions have expired.
+   */
+  SFMEDIR__V1__KEPT_STATE__KEPT_STATE_ENDED = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__KEPT_STATE)
+} Sfmedir__V1__KeptState;
+typedef enum _Sfmedir__V1__ImportState {
+  SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_UNSPECIFIED = 0,
+  SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_RUNNING = 1,
+  /*
+   * It may change nothing more, and its changes are being undone.
+   */
+  SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_ABANDONED = 2,
+  SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_UNDONE = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__IMPORT_STATE)
+} Sfmedir__V1__ImportState;
 
 /* --- messages --- */
 
@@ -448,10 +501,22 @@ struct  Sfmedir__V1__StoreHeader
    * since. 0: it begins with this call. Only the first header's value counts.
    */
   uint64_t began_at_milliseconds;
+  /*
+   * Whether the file's study is in doubt until FinishImport, because its protections follow.
+   */
+  protobuf_c_boolean awaits_protections;
+  /*
+   * From a gateway: the AE title of the node that has sent the file.
+   */
+  char *calling_title;
+  /*
+   * From a gateway: whether it has asked for the file, so that it is the node's present version.
+   */
+  protobuf_c_boolean is_fetched;
 };
 #define SFMEDIR__V1__STORE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_header__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -651,10 +716,14 @@ struct  Sfmedir__V1__ListedSeries
    */
   size_t n_instance_numbers;
   uint32_t *instance_numbers;
+  /*
+   * Whether the PACS lists no instances, so that a StoredSeries is wanted.
+   */
+  protobuf_c_boolean is_counted;
 };
 #define SFMEDIR__V1__LISTED_SERIES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_series__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, 0 }
 
 
 /*
@@ -664,12 +733,12 @@ struct  Sfmedir__V1__StoredStudy
 {
   ProtobufCMessage base;
   /*
-   * The next three fields answer for a study without series.
-   */
-  /*
    * The number of its files that are not removed.
    */
   uint64_t files;
+  /*
+   * The next two fields answer for a study without series.
+   */
   /*
    * Whether all their objects open, and none is marked as damaged.
    */
@@ -679,7 +748,7 @@ struct  Sfmedir__V1__StoredStudy
    */
   uint32_t differences;
   /*
-   * The next three fields answer for a study with series.
+   * The next four fields answer for a study with series.
    */
   /*
    * The state for each instance of each series, in order.
@@ -695,10 +764,69 @@ struct  Sfmedir__V1__StoredStudy
    */
   size_t n_removed_series;
   char **removed_series;
+  /*
+   * The answers for the series with `is_counted`.
+   */
+  size_t n_counted_series;
+  Sfmedir__V1__StoredSeries **counted_series;
+  /*
+   * The UIDs of other studies from a PACS that have some of its pictures. Only a gateway gets them.
+   */
+  size_t n_twin_uids;
+  char **twin_uids;
 };
 #define SFMEDIR__V1__STORED_STUDY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_study__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0,NULL }
+    , 0, 0, 0, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL }
+
+
+/*
+ * What the archive has of a series whose instances a PACS does not list. The fields are as in
+ * StoredStudy.
+ */
+struct  Sfmedir__V1__StoredSeries
+{
+  ProtobufCMessage base;
+  char *series_uid;
+  uint64_t files;
+  protobuf_c_boolean is_intact;
+  uint32_t differences;
+};
+#define SFMEDIR__V1__STORED_SERIES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_series__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0, 0 }
+
+
+/*
+ * What a PACS still has of some stored studies (docs/operate/mirror.md#refiled-studies).
+ */
+struct  Sfmedir__V1__DoubtRefiledRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 16 studies, each with all its series. A study without series has left the PACS. A
+   * series without instances counts as whole.
+   */
+  size_t n_studies;
+  Sfmedir__V1__ListedStudy **studies;
+};
+#define SFMEDIR__V1__DOUBT_REFILED_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__doubt_refiled_request__descriptor) \
+    , 0,NULL }
+
+
+/*
+ * The studies that DoubtRefiled has put in doubt.
+ */
+struct  Sfmedir__V1__DoubtRefiledReply
+{
+  ProtobufCMessage base;
+  size_t n_study_uids;
+  char **study_uids;
+};
+#define SFMEDIR__V1__DOUBT_REFILED_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__doubt_refiled_reply__descriptor) \
+    , 0,NULL }
 
 
 /*
@@ -870,10 +998,18 @@ struct  Sfmedir__V1__CompareStudiesRequest
    * Whether an instance is intact only if all its bytes can be read now.
    */
   protobuf_c_boolean reads_content;
+  /*
+   * The AE title of the PACS.
+   */
+  char *pacs;
+  /*
+   * Whether InstanceState.file_digest is wanted.
+   */
+  protobuf_c_boolean with_digests;
 };
 #define SFMEDIR__V1__COMPARE_STUDIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compare_studies_request__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -942,10 +1078,14 @@ struct  Sfmedir__V1__InstanceState
    * `ListedValues`.
    */
   uint32_t differences;
+  /*
+   * The SHA-256 of the stored file, if CompareStudies asks for it.
+   */
+  ProtobufCBinaryData file_digest;
 };
 #define SFMEDIR__V1__INSTANCE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__instance_state__descriptor) \
-    , 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0 }
+    , 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL} }
 
 
 typedef enum {
@@ -1020,7 +1160,7 @@ struct  Sfmedir__V1__PatientDescription
 {
   ProtobufCMessage base;
   /*
-   * The family name and the given name, with "^" between them.
+   * The family name and the given name, with "^" between them. Further forms follow after "=".
    */
   char *name;
   /*
@@ -1052,7 +1192,7 @@ struct  Sfmedir__V1__LabelChange
   size_t n_labels;
   Sfmedir__V1__Label **labels;
   /*
-   * Further names of the same case, at most 8. The change fails if one names another stored case.
+   * Further names of the same case, at most 16. A preview fails if one is not the case's.
    */
   size_t n_other_names;
   Sfmedir__V1__SubjectTarget **other_names;
@@ -1060,10 +1200,15 @@ struct  Sfmedir__V1__LabelChange
    * Whether the change waits for its study if no study has the target's accession number yet.
    */
   protobuf_c_boolean waits;
+  /*
+   * At most 16. A preview fails if the case contradicts one.
+   */
+  size_t n_claims;
+  Sfmedir__V1__CaseClaim **claims;
 };
 #define SFMEDIR__V1__LABEL_CHANGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_change__descriptor) \
-    , NULL, 0,NULL, 0,NULL, 0 }
+    , NULL, 0,NULL, 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -1097,6 +1242,58 @@ struct  Sfmedir__V1__WaitingPart
 #define SFMEDIR__V1__WAITING_PART__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__waiting_part__descriptor) \
     , {0,NULL}, {0,NULL}, 0, 0, 0, 0 }
+
+
+/*
+ * The value of a typed row with statements that are no labels of their study any more
+ * (docs/formats/rows.md#kept-statements).
+ */
+struct  Sfmedir__V1__KeptStatements
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__KeptState state;
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
+  /*
+   * The patient, study, series or file that has had the labels.
+   */
+  ProtobufCBinaryData holder_id;
+  /*
+   * For a series or a file: the series.
+   */
+  ProtobufCBinaryData series_id;
+  /*
+   * For a DICOM file: its instance, whose present copy takes its place.
+   */
+  ProtobufCBinaryData instance_token;
+  /*
+   * The person whom the statements name.
+   */
+  ProtobufCBinaryData patient_id;
+  /*
+   * That person's aliases, which outlast the patient's row.
+   */
+  size_t n_aliases;
+  Sfmedir__V1__PatientAlias **aliases;
+  /*
+   * The accession numbers under which results have arrived.
+   */
+  size_t n_accessions;
+  char **accessions;
+  /*
+   * As in RowContent.
+   */
+  protobuf_c_boolean names_patient;
+  /*
+   * For a held report: the command that has taken it from its holder, with its person and time.
+   */
+  ProtobufCBinaryData command;
+  char *person;
+  uint64_t time_milliseconds;
+};
+#define SFMEDIR__V1__KEPT_STATEMENTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_statements__descriptor) \
+    , SFMEDIR__V1__KEPT_STATE__KEPT_STATE_UNSPECIFIED, 0,NULL, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0,NULL, 0,NULL, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -1136,10 +1333,103 @@ struct  Sfmedir__V1__LabelRequest
    * Whether to set labels as given, for an import. Otherwise a stronger or later diagnosis stays.
    */
   protobuf_c_boolean verbatim;
+  /*
+   * The id of the running import of `command` to which the changes belong, or empty.
+   */
+  ProtobufCBinaryData import_id;
 };
 #define SFMEDIR__V1__LABEL_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_request__descriptor) \
-    , {0,NULL}, 0,NULL, 0 }
+    , {0,NULL}, 0,NULL, 0, {0,NULL} }
+
+
+/*
+ * One run of an import of labels.
+ */
+struct  Sfmedir__V1__ImportTicket
+{
+  ProtobufCMessage base;
+  /*
+   * The id of the command under which the import changes labels.
+   */
+  ProtobufCBinaryData command;
+  /*
+   * 16 random bytes. A repeated import has the same command, and another id.
+   */
+  ProtobufCBinaryData id;
+};
+#define SFMEDIR__V1__IMPORT_TICKET__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__import_ticket__descriptor) \
+    , {0,NULL}, {0,NULL} }
+
+
+/*
+ * The value of a typed row: an import of labels that has begun, and has not finished.
+ */
+struct  Sfmedir__V1__OpenImport
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ImportTicket *ticket;
+  Sfmedir__V1__ImportState state;
+  uint64_t began_at_milliseconds;
+};
+#define SFMEDIR__V1__OPEN_IMPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__open_import__descriptor) \
+    , NULL, SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_UNSPECIFIED, 0 }
+
+
+/*
+ * The value of a typed row: how often the client of an import has shown that it still runs.
+ */
+struct  Sfmedir__V1__ImportLease
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ImportTicket *ticket;
+  uint64_t renewals;
+};
+#define SFMEDIR__V1__IMPORT_LEASE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__import_lease__descriptor) \
+    , NULL, 0 }
+
+
+struct  Sfmedir__V1__AbandonedImport
+{
+  ProtobufCMessage base;
+  /*
+   * Whether no change of the import is left.
+   */
+  protobuf_c_boolean is_undone;
+};
+#define SFMEDIR__V1__ABANDONED_IMPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__abandoned_import__descriptor) \
+    , 0 }
+
+
+/*
+ * What a row of a table says about its case besides its names. An empty field says nothing.
+ */
+struct  Sfmedir__V1__CaseClaim
+{
+  ProtobufCMessage base;
+  /*
+   * The title of the column, for messages.
+   */
+  char *title;
+  /*
+   * The readings of a date: YYYYMMDD, or YYYY for a year. A date that cannot be read has one "?".
+   */
+  size_t n_study_dates;
+  char **study_dates;
+  size_t n_birth_dates;
+  char **birth_dates;
+  /*
+   * The patient's name, with its words in any order.
+   */
+  char *name;
+};
+#define SFMEDIR__V1__CASE_CLAIM__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__case_claim__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -1801,10 +2091,19 @@ struct  Sfmedir__V1__FileEntry
    * then differ from those in `metadata`.
    */
   protobuf_c_boolean is_painted;
+  /*
+   * The open doubts about the file's study. Only its own site gets them, and no researcher.
+   */
+  size_t n_doubts;
+  Sfmedir__V1__StudyDoubt **doubts;
+  /*
+   * Like `doubts`, it is only for the readers of the file's site.
+   */
+  Sfmedir__V1__Misnaming misnaming;
 };
 #define SFMEDIR__V1__FILE_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_entry__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, 0,NULL, {0,NULL}, 0, NULL, 0, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, 0,NULL, {0,NULL}, 0, NULL, 0, 0, 0,NULL, SFMEDIR__V1__MISNAMING__MISNAMING_UNSPECIFIED }
 
 
 /*
@@ -1928,6 +2227,224 @@ struct  Sfmedir__V1__KeptOutImport
 #define SFMEDIR__V1__KEPT_OUT_IMPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_out_import__descriptor) \
     , {0,NULL}, 0,NULL }
+
+
+typedef enum {
+  SFMEDIR__V1__CARRIED__VALUE__NOT_SET = 0,
+  SFMEDIR__V1__CARRIED__VALUE_DECISION = 2,
+  SFMEDIR__V1__CARRIED__VALUE_DOUBT = 3,
+  SFMEDIR__V1__CARRIED__VALUE_WAITING_RESULT = 4,
+  SFMEDIR__V1__CARRIED__VALUE_DATASET = 5,
+  SFMEDIR__V1__CARRIED__VALUE_DATASET_CASE = 6,
+  SFMEDIR__V1__CARRIED__VALUE_REMOVED_FILE = 7,
+  SFMEDIR__V1__CARRIED__VALUE_KEPT_STATEMENTS = 135
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__CARRIED__VALUE__CASE)
+} Sfmedir__V1__Carried__ValueCase;
+
+/*
+ * An attachment on its way to another cluster (docs/formats/export.md#attachmentscsv).
+ */
+struct  Sfmedir__V1__Carried
+{
+  ProtobufCMessage base;
+  /*
+   * What it is attached to. An owner exports ids of any level, and imports the SHA-256 of a file
+   * for each.
+   */
+  size_t n_subjects;
+  ProtobufCBinaryData *subjects;
+  Sfmedir__V1__Carried__ValueCase value_case;
+  union {
+    Sfmedir__V1__CarriedCase *dataset_case;
+    Sfmedir__V1__CarriedCopy *removed_file;
+    Sfmedir__V1__CarriedDecision *decision;
+    Sfmedir__V1__CarriedDoubt *doubt;
+    Sfmedir__V1__CarriedResult *waiting_result;
+    Sfmedir__V1__Dataset *dataset;
+    Sfmedir__V1__KeptStatements *kept_statements;
+  };
+};
+#define SFMEDIR__V1__CARRIED__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried__descriptor) \
+    , 0,NULL, SFMEDIR__V1__CARRIED__VALUE__NOT_SET, {0} }
+
+
+/*
+ * A decision of the review, without the ids of its cluster.
+ */
+struct  Sfmedir__V1__CarriedDecision
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ReviewScope scope;
+  Sfmedir__V1__ReviewVerdict verdict;
+  size_t n_added;
+  Sfmedir__V1__ReviewBox **added;
+  size_t n_cleared;
+  Sfmedir__V1__ReviewBox **cleared;
+  /*
+   * Only with that scope, as is `diagnosis`.
+   */
+  Sfmedir__V1__ReviewDevice *device;
+  char *diagnosis;
+};
+#define SFMEDIR__V1__CARRIED_DECISION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried_decision__descriptor) \
+    , SFMEDIR__V1__REVIEW_SCOPE__REVIEW_SCOPE_UNSPECIFIED, SFMEDIR__V1__REVIEW_VERDICT__REVIEW_VERDICT_UNSPECIFIED, 0,NULL, 0,NULL, NULL, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A doubt about a study.
+ */
+struct  Sfmedir__V1__CarriedDoubt
+{
+  ProtobufCMessage base;
+  /*
+   * It names the other study and patient as Carried.subjects does.
+   */
+  Sfmedir__V1__StudyDoubt *doubt;
+  protobuf_c_boolean is_decided;
+};
+#define SFMEDIR__V1__CARRIED_DOUBT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried_doubt__descriptor) \
+    , NULL, 0 }
+
+
+/*
+ * An HL7 result that waits for its study.
+ */
+struct  Sfmedir__V1__CarriedResult
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__LabelChange *change;
+  uint64_t received_at_milliseconds;
+  /*
+   * As in WaitingPart.
+   */
+  uint32_t position;
+};
+#define SFMEDIR__V1__CARRIED_RESULT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried_result__descriptor) \
+    , NULL, 0, 0 }
+
+
+/*
+ * A case of a data set.
+ */
+struct  Sfmedir__V1__CarriedCase
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData dataset_id;
+  /*
+   * The name of the set, which has this `version`.
+   */
+  char *name;
+  uint32_t version;
+  /*
+   * The case without its series and its files.
+   */
+  Sfmedir__V1__DatasetCase *content;
+};
+#define SFMEDIR__V1__CARRIED_CASE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried_case__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, NULL }
+
+
+/*
+ * A removed or replaced file that a legal hold or a data set keeps.
+ */
+struct  Sfmedir__V1__CarriedCopy
+{
+  ProtobufCMessage base;
+  /*
+   * The path below the export's folder.
+   */
+  char *path;
+  char *file_name;
+  char *instance_uid;
+  char *study_uid;
+  /*
+   * The labels that give a file without attributes its study.
+   */
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
+};
+#define SFMEDIR__V1__CARRIED_COPY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried_copy__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+/*
+ * One part of a site's attachments.
+ */
+struct  Sfmedir__V1__CarriedPart
+{
+  ProtobufCMessage base;
+  size_t n_items;
+  Sfmedir__V1__Carried **items;
+  /*
+   * A sentence for each attachment that cannot move.
+   */
+  size_t n_omissions;
+  char **omissions;
+};
+#define SFMEDIR__V1__CARRIED_PART__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried_part__descriptor) \
+    , 0,NULL, 0,NULL }
+
+
+/*
+ * A request to take attachments of another cluster.
+ */
+struct  Sfmedir__V1__CarriedImport
+{
+  ProtobufCMessage base;
+  /*
+   * The id for undo, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  /*
+   * At most 1000. Each gets an outcome.
+   */
+  size_t n_items;
+  Sfmedir__V1__Carried **items;
+};
+#define SFMEDIR__V1__CARRIED_IMPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__carried_import__descriptor) \
+    , {0,NULL}, 0,NULL }
+
+
+/*
+ * A request to end the doubts that StoreHeader.awaits_protections has raised.
+ */
+struct  Sfmedir__V1__FinishedImport
+{
+  ProtobufCMessage base;
+  /*
+   * The id for undo, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  /*
+   * A file of each study; at most 1000. Each gets an outcome.
+   */
+  size_t n_file_digests;
+  ProtobufCBinaryData *file_digests;
+};
+#define SFMEDIR__V1__FINISHED_IMPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__finished_import__descriptor) \
+    , {0,NULL}, 0,NULL }
+
+
+/*
+ * A request for the original of a removed file.
+ */
+struct  Sfmedir__V1__RemovedFileRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData file_id;
+};
+#define SFMEDIR__V1__REMOVED_FILE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__removed_file_request__descriptor) \
+    , {0,NULL} }
 
 
 /*
@@ -2093,10 +2610,20 @@ struct  Sfmedir__V1__NodeStatusReply
   Sfmedir__V1__EncoderStatus **further_encoders;
   size_t n_jobs;
   Sfmedir__V1__JobStatus **jobs;
+  /*
+   * The number of the site's studies in doubt; only from an owner.
+   */
+  uint64_t studies_in_doubt;
+  /*
+   * The campaigns of the latest pooled heads that have learned from a patient who is withheld now;
+   * only from an owner.
+   */
+  size_t n_heads_with_objectors;
+  char **heads_with_objectors;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -2137,10 +2664,15 @@ struct  Sfmedir__V1__TrainingRecord
    * The names of the pictures. Absent: they are not known, so every receipt names the campaign.
    */
   Sfmedir__V1__ExclusionQuestion *pictures;
+  /*
+   * What a pooled head predicts: the key of a label, and the kind of picture for findings. A later
+   * head with the same value takes its place. Empty before format 3.
+   */
+  char *target;
 };
 #define SFMEDIR__V1__TRAINING_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__training_record__descriptor) \
-    , (char *)protobuf_c_empty_string, {0,NULL}, 0, NULL }
+    , (char *)protobuf_c_empty_string, {0,NULL}, 0, NULL, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -2384,6 +2916,15 @@ void   sfmedir__v1__listed_series__init
 /* Sfmedir__V1__StoredStudy methods */
 void   sfmedir__v1__stored_study__init
                      (Sfmedir__V1__StoredStudy         *message);
+/* Sfmedir__V1__StoredSeries methods */
+void   sfmedir__v1__stored_series__init
+                     (Sfmedir__V1__StoredSeries         *message);
+/* Sfmedir__V1__DoubtRefiledRequest methods */
+void   sfmedir__v1__doubt_refiled_request__init
+                     (Sfmedir__V1__DoubtRefiledRequest         *message);
+/* Sfmedir__V1__DoubtRefiledReply methods */
+void   sfmedir__v1__doubt_refiled_reply__init
+                     (Sfmedir__V1__DoubtRefiledReply         *message);
 /* Sfmedir__V1__CheckInstancesRequest methods */
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message);
@@ -2432,12 +2973,30 @@ void   sfmedir__v1__label_change__init
 /* Sfmedir__V1__WaitingPart methods */
 void   sfmedir__v1__waiting_part__init
                      (Sfmedir__V1__WaitingPart         *message);
+/* Sfmedir__V1__KeptStatements methods */
+void   sfmedir__v1__kept_statements__init
+                     (Sfmedir__V1__KeptStatements         *message);
 /* Sfmedir__V1__WaitingReport methods */
 void   sfmedir__v1__waiting_report__init
                      (Sfmedir__V1__WaitingReport         *message);
 /* Sfmedir__V1__LabelRequest methods */
 void   sfmedir__v1__label_request__init
                      (Sfmedir__V1__LabelRequest         *message);
+/* Sfmedir__V1__ImportTicket methods */
+void   sfmedir__v1__import_ticket__init
+                     (Sfmedir__V1__ImportTicket         *message);
+/* Sfmedir__V1__OpenImport methods */
+void   sfmedir__v1__open_import__init
+                     (Sfmedir__V1__OpenImport         *message);
+/* Sfmedir__V1__ImportLease methods */
+void   sfmedir__v1__import_lease__init
+                     (Sfmedir__V1__ImportLease         *message);
+/* Sfmedir__V1__AbandonedImport methods */
+void   sfmedir__v1__abandoned_import__init
+                     (Sfmedir__V1__AbandonedImport         *message);
+/* Sfmedir__V1__CaseClaim methods */
+void   sfmedir__v1__case_claim__init
+                     (Sfmedir__V1__CaseClaim         *message);
 /* Sfmedir__V1__TargetOutcome methods */
 void   sfmedir__v1__target_outcome__init
                      (Sfmedir__V1__TargetOutcome         *message);
@@ -2528,6 +3087,36 @@ void   sfmedir__v1__kept_out_page__init
 /* Sfmedir__V1__KeptOutImport methods */
 void   sfmedir__v1__kept_out_import__init
                      (Sfmedir__V1__KeptOutImport         *message);
+/* Sfmedir__V1__Carried methods */
+void   sfmedir__v1__carried__init
+                     (Sfmedir__V1__Carried         *message);
+/* Sfmedir__V1__CarriedDecision methods */
+void   sfmedir__v1__carried_decision__init
+                     (Sfmedir__V1__CarriedDecision         *message);
+/* Sfmedir__V1__CarriedDoubt methods */
+void   sfmedir__v1__carried_doubt__init
+                     (Sfmedir__V1__CarriedDoubt         *message);
+/* Sfmedir__V1__CarriedResult methods */
+void   sfmedir__v1__carried_result__init
+                     (Sfmedir__V1__CarriedResult         *message);
+/* Sfmedir__V1__CarriedCase methods */
+void   sfmedir__v1__carried_case__init
+                     (Sfmedir__V1__CarriedCase         *message);
+/* Sfmedir__V1__CarriedCopy methods */
+void   sfmedir__v1__carried_copy__init
+                     (Sfmedir__V1__CarriedCopy         *message);
+/* Sfmedir__V1__CarriedPart methods */
+void   sfmedir__v1__carried_part__init
+                     (Sfmedir__V1__CarriedPart         *message);
+/* Sfmedir__V1__CarriedImport methods */
+void   sfmedir__v1__carried_import__init
+                     (Sfmedir__V1__CarriedImport         *message);
+/* Sfmedir__V1__FinishedImport methods */
+void   sfmedir__v1__finished_import__init
+                     (Sfmedir__V1__FinishedImport         *message);
+/* Sfmedir__V1__RemovedFileRequest methods */
+void   sfmedir__v1__removed_file_request__init
+                     (Sfmedir__V1__RemovedFileRequest         *message);
 /* Sfmedir__V1__HeadStatus methods */
 void   sfmedir__v1__head_status__init
                      (Sfmedir__V1__HeadStatus         *message);
@@ -2560,6 +3149,8 @@ void   sfmedir__v1__training_answer__init
                      (Sfmedir__V1__TrainingAnswer         *message);
 /* --- descriptors --- */
 
+extern const ProtobufCEnumDescriptor    sfmedir__v1__kept_state__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__import_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__attribute_values__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__derived_attributes__descriptor;
@@ -2576,6 +3167,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descript
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_study__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_series__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_study__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_series__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__doubt_refiled_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__doubt_refiled_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spool_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_instance__descriptor;
@@ -2592,8 +3186,14 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__patient_day__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_description__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_part__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__kept_statements__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_report__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__import_ticket__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__open_import__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__import_lease__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__abandoned_import__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__case_claim__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor;
@@ -2624,6 +3224,16 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__page_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_report_page__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__kept_out_page__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__kept_out_import__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried_decision__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried_doubt__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried_result__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried_case__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried_copy__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried_part__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__carried_import__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__finished_import__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__removed_file_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__job_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;

@@ -144,7 +144,15 @@ typedef enum _Sfmedir__V1__OmissionReason {
   /*
    * Nothing can look for text, and the file is no original slice of a CT, MR or PET scan.
    */
-  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NO_DETECTOR = 9
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_NO_DETECTOR = 9,
+  /*
+   * The study is in doubt.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_IN_DOUBT = 140,
+  /*
+   * The file states the values of another person.
+   */
+  SFMEDIR__V1__OMISSION_REASON__OMISSION_REASON_OTHER_PERSON = 141
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__OMISSION_REASON)
 } Sfmedir__V1__OmissionReason;
 

@@ -41,7 +41,7 @@ typedef enum _Sfmedir__V1__ComparisonKind {
    */
   SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_LIST = 2,
   /*
-   * It fetches nothing, and returns a signed statement.
+   * It asks for nothing that is missing, and signs a statement.
    */
   SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_PROOF = 3
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__COMPARISON_KIND)
@@ -240,7 +240,7 @@ struct  Sfmedir__V1__ComparePacsRequest
    */
   protobuf_c_boolean without_undated;
   /*
-   * Whether the owner reads all bytes of each stored file.
+   * For a proof: whether each stored file is read, and is compared with the PACS's copy.
    */
   protobuf_c_boolean reads_content;
   /*
@@ -252,10 +252,14 @@ struct  Sfmedir__V1__ComparePacsRequest
    * The comparison to go on following, or 0 to begin one.
    */
   uint64_t comparison;
+  /*
+   * Whether a proof ignores what a stopped one has compared.
+   */
+  protobuf_c_boolean restarts;
 };
 #define SFMEDIR__V1__COMPARE_PACS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compare_pacs_request__descriptor) \
-    , (char *)protobuf_c_empty_string, SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, SFMEDIR__V1__COMPARISON_KIND__COMPARISON_KIND_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0 }
 
 
 /*
@@ -300,10 +304,14 @@ struct  Sfmedir__V1__ComparedStudy
    * Whether the PACS may have more than it has listed.
    */
   protobuf_c_boolean is_cut;
+  /*
+   * Whether the comparison has put the study in doubt. It has no counts.
+   */
+  protobuf_c_boolean is_refiled;
 };
 #define SFMEDIR__V1__COMPARED_STUDY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compared_study__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -347,10 +355,18 @@ struct  Sfmedir__V1__ComparePacsReply
    * Whether the comparison has ended.
    */
   protobuf_c_boolean is_last;
+  /*
+   * The number of further objects whose contents are compared.
+   */
+  uint64_t compared_objects;
+  /*
+   * When the stopped proof has begun that this one continues, in milliseconds since 1970; or 0.
+   */
+  uint64_t resumed_from_milliseconds;
 };
 #define SFMEDIR__V1__COMPARE_PACS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__compare_pacs_reply__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, 0 }
+    , 0, 0, 0,NULL, 0,NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 /*

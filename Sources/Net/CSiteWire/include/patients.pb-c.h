@@ -17,6 +17,10 @@ typedef struct Sfmedir__V1__PatientDoubt Sfmedir__V1__PatientDoubt;
 typedef struct Sfmedir__V1__PatientRecord Sfmedir__V1__PatientRecord;
 typedef struct Sfmedir__V1__PatientStudy Sfmedir__V1__PatientStudy;
 typedef struct Sfmedir__V1__PatientReport Sfmedir__V1__PatientReport;
+typedef struct Sfmedir__V1__StudyDoubt Sfmedir__V1__StudyDoubt;
+typedef struct Sfmedir__V1__StudyDoubts Sfmedir__V1__StudyDoubts;
+typedef struct Sfmedir__V1__SharesExamined Sfmedir__V1__SharesExamined;
+typedef struct Sfmedir__V1__ListsFollowed Sfmedir__V1__ListsFollowed;
 
 
 /* --- enums --- */
@@ -48,6 +52,47 @@ typedef enum _Sfmedir__V1__DoubtReason {
   SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_CORRECTED = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__DOUBT_REASON)
 } Sfmedir__V1__DoubtReason;
+/*
+ * Why it is in doubt whose a study is, or what belongs to it.
+ */
+typedef enum _Sfmedir__V1__StudyDoubtReason {
+  SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_UNSPECIFIED = 0,
+  /*
+   * The study has left the PACS, which has its pictures under another person and new UIDs.
+   */
+  SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_REFILED = 1,
+  /*
+   * The PACS states a version that a correction has replaced.
+   */
+  SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_TAKEN_BACK = 2,
+  /*
+   * The study has gone to another person, and a report or a diagnosis of it waits for a decision.
+   */
+  SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_STATEMENTS = 3,
+  /*
+   * An import has stored the study's files, but not yet its protections.
+   */
+  SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_UNFINISHED_IMPORT = 150
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__STUDY_DOUBT_REASON)
+} Sfmedir__V1__StudyDoubtReason;
+/*
+ * How files differ from their patient, as they do after a move or a split.
+ */
+typedef enum _Sfmedir__V1__Misnaming {
+  /*
+   * They name their patient, or nobody.
+   */
+  SFMEDIR__V1__MISNAMING__MISNAMING_UNSPECIFIED = 0,
+  /*
+   * They have another given name, but the patient's id, birth date and sex, and no twin is known.
+   */
+  SFMEDIR__V1__MISNAMING__MISNAMING_NAME = 1,
+  /*
+   * They name another person, whose values their pseudonymised form has too.
+   */
+  SFMEDIR__V1__MISNAMING__MISNAMING_VALUES = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__MISNAMING)
+} Sfmedir__V1__Misnaming;
 
 /* --- messages --- */
 
@@ -173,10 +218,15 @@ struct  Sfmedir__V1__PatientStudy
    */
   size_t n_hold_ids;
   ProtobufCBinaryData *hold_ids;
+  /*
+   * The open doubts. A removed study shows none.
+   */
+  size_t n_doubts;
+  Sfmedir__V1__StudyDoubt **doubts;
 };
 #define SFMEDIR__V1__PATIENT_STUDY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_study__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, NULL, 0,NULL, 0,NULL }
+    , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, NULL, NULL, 0,NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -204,6 +254,80 @@ struct  Sfmedir__V1__PatientReport
     , {0,NULL}, NULL, 0,NULL, 0, 0,NULL }
 
 
+/*
+ * One reason to doubt a study. It has no name, because no erasure of that person would reach it.
+ */
+struct  Sfmedir__V1__StudyDoubt
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__StudyDoubtReason reason;
+  /*
+   * The study that has the same pictures, or empty.
+   */
+  ProtobufCBinaryData other_study;
+  /*
+   * The patient whose the study may be, or was; or empty.
+   */
+  ProtobufCBinaryData other_patient;
+};
+#define SFMEDIR__V1__STUDY_DOUBT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__study_doubt__descriptor) \
+    , SFMEDIR__V1__STUDY_DOUBT_REASON__STUDY_DOUBT_REASON_UNSPECIFIED, {0,NULL}, {0,NULL} }
+
+
+/*
+ * The value of the typed row that is attached to a study (docs/use/patients.md#studies-in-doubt).
+ */
+struct  Sfmedir__V1__StudyDoubts
+{
+  ProtobufCMessage base;
+  size_t n_open;
+  Sfmedir__V1__StudyDoubt **open;
+  /*
+   * The doubts that staff have decided. They do not return.
+   */
+  size_t n_decided;
+  Sfmedir__V1__StudyDoubt **decided;
+};
+#define SFMEDIR__V1__STUDY_DOUBTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__study_doubts__descriptor) \
+    , 0,NULL, 0,NULL }
+
+
+/*
+ * The value of the typed row which says that no other site gets files of a patient that state the
+ * values of another person.
+ */
+struct  Sfmedir__V1__SharesExamined
+{
+  ProtobufCMessage base;
+  /*
+   * The version of the rules by which the files were compared with the patient.
+   */
+  uint32_t rules;
+};
+#define SFMEDIR__V1__SHARES_EXAMINED__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shares_examined__descriptor) \
+    , 0 }
+
+
+/*
+ * The value of the typed row that says that a site has looked up the expired files of its lists in
+ * the tombstones (docs/formats/rows.md#typed-rows).
+ */
+struct  Sfmedir__V1__ListsFollowed
+{
+  ProtobufCMessage base;
+  /*
+   * The version of the job's rules.
+   */
+  uint32_t rules;
+};
+#define SFMEDIR__V1__LISTS_FOLLOWED__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lists_followed__descriptor) \
+    , 0 }
+
+
 /* Sfmedir__V1__PatientAlias methods */
 void   sfmedir__v1__patient_alias__init
                      (Sfmedir__V1__PatientAlias         *message);
@@ -219,14 +343,32 @@ void   sfmedir__v1__patient_study__init
 /* Sfmedir__V1__PatientReport methods */
 void   sfmedir__v1__patient_report__init
                      (Sfmedir__V1__PatientReport         *message);
+/* Sfmedir__V1__StudyDoubt methods */
+void   sfmedir__v1__study_doubt__init
+                     (Sfmedir__V1__StudyDoubt         *message);
+/* Sfmedir__V1__StudyDoubts methods */
+void   sfmedir__v1__study_doubts__init
+                     (Sfmedir__V1__StudyDoubts         *message);
+/* Sfmedir__V1__SharesExamined methods */
+void   sfmedir__v1__shares_examined__init
+                     (Sfmedir__V1__SharesExamined         *message);
+/* Sfmedir__V1__ListsFollowed methods */
+void   sfmedir__v1__lists_followed__init
+                     (Sfmedir__V1__ListsFollowed         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__doubt_reason__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__study_doubt_reason__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__misnaming__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_alias__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_doubt__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_study__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_report__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__study_doubt__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__study_doubts__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__shares_examined__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__lists_followed__descriptor;
 
 PROTOBUF_C__END_DECLS
 

@@ -14,6 +14,8 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__ReviewBox Sfmedir__V1__ReviewBox;
 typedef struct Sfmedir__V1__ReviewDevice Sfmedir__V1__ReviewDevice;
 typedef struct Sfmedir__V1__ReviewDecision Sfmedir__V1__ReviewDecision;
+typedef struct Sfmedir__V1__PictureName Sfmedir__V1__PictureName;
+typedef struct Sfmedir__V1__KeptProtection Sfmedir__V1__KeptProtection;
 typedef struct Sfmedir__V1__ReviewWork Sfmedir__V1__ReviewWork;
 typedef struct Sfmedir__V1__UnknownDiagnoses Sfmedir__V1__UnknownDiagnoses;
 typedef struct Sfmedir__V1__ReviewPicture Sfmedir__V1__ReviewPicture;
@@ -175,10 +177,71 @@ struct  Sfmedir__V1__ReviewDecision
    * nobody has approved may identify a patient.
    */
   char *title;
+  /*
+   * The stamps of the decisions about other copies that this decision has taken over. They no
+   * longer hold for its pictures.
+   */
+  size_t n_overruled;
+  ProtobufCBinaryData *overruled;
+  /*
+   * For the release of a series: when the latest file that it covers was stored, in milliseconds
+   * since 1970 by the masters' clock. 0: it covers all files.
+   */
+  uint64_t seen_until_milliseconds;
+  /*
+   * The device that `subject` means; absent before format 3.
+   */
+  Sfmedir__V1__ReviewDevice *device;
 };
 #define SFMEDIR__V1__REVIEW_DECISION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__review_decision__descriptor) \
-    , SFMEDIR__V1__REVIEW_SCOPE__REVIEW_SCOPE_UNSPECIFIED, {0,NULL}, SFMEDIR__V1__REVIEW_VERDICT__REVIEW_VERDICT_UNSPECIFIED, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
+    , SFMEDIR__V1__REVIEW_SCOPE__REVIEW_SCOPE_UNSPECIFIED, {0,NULL}, SFMEDIR__V1__REVIEW_VERDICT__REVIEW_VERDICT_UNSPECIFIED, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL, 0, NULL }
+
+
+/*
+ * What recognises a picture in another copy.
+ */
+struct  Sfmedir__V1__PictureName
+{
+  ProtobufCMessage base;
+  /*
+   * The token of its instance, or else the id of its file.
+   */
+  ProtobufCBinaryData instance;
+  /*
+   * The token of its pixels; empty if they are unknown or prove nothing.
+   */
+  ProtobufCBinaryData pixels;
+};
+#define SFMEDIR__V1__PICTURE_NAME__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__picture_name__descriptor) \
+    , {0,NULL}, {0,NULL} }
+
+
+/*
+ * The value of a typed row that lets a decision reach other copies of the pictures that it covers.
+ */
+struct  Sfmedir__V1__KeptProtection
+{
+  ProtobufCMessage base;
+  /*
+   * The series in which the decision has covered them.
+   */
+  ProtobufCBinaryData series;
+  /*
+   * The part of the decision that protects. That of a device has only `scope` and `subject`.
+   */
+  Sfmedir__V1__ReviewDecision *decision;
+  size_t n_pictures;
+  Sfmedir__V1__PictureName **pictures;
+  /*
+   * The number of this row among those of the decision and the series, from 0.
+   */
+  uint32_t part;
+};
+#define SFMEDIR__V1__KEPT_PROTECTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_protection__descriptor) \
+    , {0,NULL}, NULL, 0,NULL, 0 }
 
 
 /*
@@ -506,6 +569,12 @@ void   sfmedir__v1__review_device__init
 /* Sfmedir__V1__ReviewDecision methods */
 void   sfmedir__v1__review_decision__init
                      (Sfmedir__V1__ReviewDecision         *message);
+/* Sfmedir__V1__PictureName methods */
+void   sfmedir__v1__picture_name__init
+                     (Sfmedir__V1__PictureName         *message);
+/* Sfmedir__V1__KeptProtection methods */
+void   sfmedir__v1__kept_protection__init
+                     (Sfmedir__V1__KeptProtection         *message);
 /* Sfmedir__V1__ReviewWork methods */
 void   sfmedir__v1__review_work__init
                      (Sfmedir__V1__ReviewWork         *message);
@@ -548,6 +617,8 @@ extern const ProtobufCEnumDescriptor    sfmedir__v1__review_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_box__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_device__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_decision__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__picture_name__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__kept_protection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_work__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__unknown_diagnoses__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__review_picture__descriptor;

@@ -14,6 +14,7 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__VersionDigest Sfmedir__V1__VersionDigest;
 typedef struct Sfmedir__V1__InstanceTombstone Sfmedir__V1__InstanceTombstone;
 typedef struct Sfmedir__V1__Tombstones Sfmedir__V1__Tombstones;
+typedef struct Sfmedir__V1__PictureSamples Sfmedir__V1__PictureSamples;
 typedef struct Sfmedir__V1__WholeRemoval Sfmedir__V1__WholeRemoval;
 typedef struct Sfmedir__V1__KeptOut Sfmedir__V1__KeptOut;
 
@@ -89,10 +90,14 @@ struct  Sfmedir__V1__InstanceTombstone
    * Absent if the instance had no other copy, or if this one could not be read.
    */
   Sfmedir__V1__VersionDigest *version;
+  /*
+   * The token of the DICOM node whose copy has replaced this one. Empty if no gateway has sent it.
+   */
+  ProtobufCBinaryData replaced_by;
 };
 #define SFMEDIR__V1__INSTANCE_TOMBSTONE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__instance_tombstone__descriptor) \
-    , {0,NULL}, {0,NULL}, SFMEDIR__V1__DEPARTURE__DEPARTURE_UNSPECIFIED, 0, NULL }
+    , {0,NULL}, {0,NULL}, SFMEDIR__V1__DEPARTURE__DEPARTURE_UNSPECIFIED, 0, NULL, {0,NULL} }
 
 
 /*
@@ -115,6 +120,24 @@ struct  Sfmedir__V1__Tombstones
 #define SFMEDIR__V1__TOMBSTONES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__tombstones__descriptor) \
     , 0,NULL, 0 }
+
+
+/*
+ * The value of the typed row whose tokens are some pictures of a series that a PACS has had
+ * (docs/formats/rows.md#samples-of-pictures).
+ */
+struct  Sfmedir__V1__PictureSamples
+{
+  ProtobufCMessage base;
+  /*
+   * The AE title of each PACS that has listed the series.
+   */
+  size_t n_listed_by;
+  char **listed_by;
+};
+#define SFMEDIR__V1__PICTURE_SAMPLES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__picture_samples__descriptor) \
+    , 0,NULL }
 
 
 /*
@@ -176,6 +199,9 @@ void   sfmedir__v1__instance_tombstone__init
 /* Sfmedir__V1__Tombstones methods */
 void   sfmedir__v1__tombstones__init
                      (Sfmedir__V1__Tombstones         *message);
+/* Sfmedir__V1__PictureSamples methods */
+void   sfmedir__v1__picture_samples__init
+                     (Sfmedir__V1__PictureSamples         *message);
 /* Sfmedir__V1__WholeRemoval methods */
 void   sfmedir__v1__whole_removal__init
                      (Sfmedir__V1__WholeRemoval         *message);
@@ -188,6 +214,7 @@ extern const ProtobufCEnumDescriptor    sfmedir__v1__departure__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__version_digest__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__instance_tombstone__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__tombstones__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__picture_samples__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__whole_removal__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__kept_out__descriptor;
 

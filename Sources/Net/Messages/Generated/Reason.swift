@@ -151,6 +151,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case instanceRemoved = "InstanceRemoved"
   /// a rejection note names this instance
   case instanceRejected = "InstanceRejected"
+  /// a rule of retention keeps the files that this rejection note declares expired
+  case stillKept = "StillKept"
   /// officers have erased this file or instance
   case instanceErased = "InstanceErased"
   /// the study may be one of an erased patient
@@ -509,6 +511,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .instanceReplaced: .failedPrecondition
     case .instanceRemoved: .failedPrecondition
     case .instanceRejected: .failedPrecondition
+    case .stillKept: .failedPrecondition
     case .instanceErased: .failedPrecondition
     case .erasureInDoubt: .invalidArgument
     case .damagedObject: .invalidArgument

@@ -43,6 +43,7 @@ public struct Dataset: WireMessage, Equatable {
   public var deletedAtMilliseconds: UInt64 = 0
   public var request: [UInt8] = []
   public var seed: UInt32 = 0
+  public var formerDigests: [[UInt8]] = []
 
   public init() {}
   public init(
@@ -51,7 +52,8 @@ public struct Dataset: WireMessage, Equatable {
     shares: [UInt32] = [], pseudonymised: Bool = false, cases: UInt32 = 0, classes: UInt32 = 0,
     hasSeveralClasses: Bool = false, filters: [String] = [], leftOut: [DatasetOmission] = [],
     joinedPersons: UInt32 = 0, movedPersons: UInt32 = 0, unembeddedCases: UInt32 = 0,
-    deletedAtMilliseconds: UInt64 = 0, request: [UInt8] = [], seed: UInt32 = 0
+    deletedAtMilliseconds: UInt64 = 0, request: [UInt8] = [], seed: UInt32 = 0,
+    formerDigests: [[UInt8]] = []
   ) {
     self.id = id
     self.name = name
@@ -73,6 +75,7 @@ public struct Dataset: WireMessage, Equatable {
     self.deletedAtMilliseconds = deletedAtMilliseconds
     self.request = request
     self.seed = seed
+    self.formerDigests = formerDigests
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Dataset>) { sfmedir__v1__dataset__init(c) }
@@ -97,6 +100,7 @@ public struct Dataset: WireMessage, Equatable {
     try a.copy(&deletedAtMilliseconds, &c.deleted_at_milliseconds)
     try a.copy(&request, &c.request)
     try a.copy(&seed, &c.seed)
+    try a.copy(&formerDigests, &c.former_digests, &c.n_former_digests)
   }
 }
 

@@ -18,13 +18,16 @@ public struct FileFinding: WireMessage, Equatable {
   public var isReleased: Bool = false
   public var needsNoCheck: Bool = false
   public var hasAddedBoxes: Bool = false
+  public var pixels: [UInt8] = []
+  public var firstStoredMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
     fileID: [UInt8] = [], found: [ReviewBox] = [], isDocument: Bool = false, isHead: Bool = false,
     failure: String = "", isOriginalSlice: Bool = false, frames: UInt32 = 0, width: UInt32 = 0,
     height: UInt32 = 0, painted: [ReviewBox] = [], isBlocked: Bool = false,
-    isReleased: Bool = false, needsNoCheck: Bool = false, hasAddedBoxes: Bool = false
+    isReleased: Bool = false, needsNoCheck: Bool = false, hasAddedBoxes: Bool = false,
+    pixels: [UInt8] = [], firstStoredMilliseconds: UInt64 = 0
   ) {
     self.fileID = fileID
     self.found = found
@@ -40,6 +43,8 @@ public struct FileFinding: WireMessage, Equatable {
     self.isReleased = isReleased
     self.needsNoCheck = needsNoCheck
     self.hasAddedBoxes = hasAddedBoxes
+    self.pixels = pixels
+    self.firstStoredMilliseconds = firstStoredMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileFinding>) { sfmedir__v1__file_finding__init(c) }
@@ -58,6 +63,8 @@ public struct FileFinding: WireMessage, Equatable {
     try a.copy(&isReleased, &c.is_released)
     try a.copy(&needsNoCheck, &c.needs_no_check)
     try a.copy(&hasAddedBoxes, &c.has_added_boxes)
+    try a.copy(&pixels, &c.pixels)
+    try a.copy(&firstStoredMilliseconds, &c.first_stored_milliseconds)
   }
 }
 
@@ -90,13 +97,20 @@ public struct SeriesCheck: WireMessage, Equatable {
   public var isOpen: Bool = false
   public var hasText: Bool = false
   public var failures: UInt32 = 0
+  public var folding: UInt32 = 0
+  public var altered: [UInt8] = []
+  public var hasManyAltered: Bool = false
+  public var adopted: [[UInt8]] = []
+  public var borrowedDigest: [UInt8] = []
 
   public init() {}
   public init(
     detector: String = "", method: UInt32 = 0, device: ReviewDevice? = nil,
     files: [FileFinding] = [], pages: UInt32 = 0, pagesDigest: [UInt8] = [],
     collection: String = "", allowsText: Bool = false, allowsFaces: Bool = false,
-    isOpen: Bool = false, hasText: Bool = false, failures: UInt32 = 0
+    isOpen: Bool = false, hasText: Bool = false, failures: UInt32 = 0, folding: UInt32 = 0,
+    altered: [UInt8] = [], hasManyAltered: Bool = false, adopted: [[UInt8]] = [],
+    borrowedDigest: [UInt8] = []
   ) {
     self.detector = detector
     self.method = method
@@ -110,6 +124,11 @@ public struct SeriesCheck: WireMessage, Equatable {
     self.isOpen = isOpen
     self.hasText = hasText
     self.failures = failures
+    self.folding = folding
+    self.altered = altered
+    self.hasManyAltered = hasManyAltered
+    self.adopted = adopted
+    self.borrowedDigest = borrowedDigest
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesCheck>) { sfmedir__v1__series_check__init(c) }
@@ -126,6 +145,11 @@ public struct SeriesCheck: WireMessage, Equatable {
     try a.copy(&isOpen, &c.is_open)
     try a.copy(&hasText, &c.has_text)
     try a.copy(&failures, &c.failures)
+    try a.copy(&folding, &c.folding)
+    try a.copy(&altered, &c.altered)
+    try a.copy(&hasManyAltered, &c.has_many_altered)
+    try a.copy(&adopted, &c.adopted, &c.n_adopted)
+    try a.copy(&borrowedDigest, &c.borrowed_digest)
   }
 }
 

@@ -332,12 +332,16 @@ public struct StoreHeader: WireMessage, Equatable {
   public var namesFormerPatient: Bool = false
   public var bringsBack: Bool = false
   public var beganAtMilliseconds: UInt64 = 0
+  public var awaitsProtections: Bool = false
+  public var callingTitle: String = ""
+  public var isFetched: Bool = false
 
   public init() {}
   public init(
     fileName: String = "", fileBytes: UInt64 = 0, labels: [Label] = [], collection: String = "",
     onlyIntact: Bool = false, command: [UInt8] = [], namesFormerPatient: Bool = false,
-    bringsBack: Bool = false, beganAtMilliseconds: UInt64 = 0
+    bringsBack: Bool = false, beganAtMilliseconds: UInt64 = 0, awaitsProtections: Bool = false,
+    callingTitle: String = "", isFetched: Bool = false
   ) {
     self.fileName = fileName
     self.fileBytes = fileBytes
@@ -348,6 +352,9 @@ public struct StoreHeader: WireMessage, Equatable {
     self.namesFormerPatient = namesFormerPatient
     self.bringsBack = bringsBack
     self.beganAtMilliseconds = beganAtMilliseconds
+    self.awaitsProtections = awaitsProtections
+    self.callingTitle = callingTitle
+    self.isFetched = isFetched
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreHeader>) { sfmedir__v1__store_header__init(c) }
@@ -361,6 +368,9 @@ public struct StoreHeader: WireMessage, Equatable {
     try a.copy(&namesFormerPatient, &c.names_former_patient)
     try a.copy(&bringsBack, &c.brings_back)
     try a.copy(&beganAtMilliseconds, &c.began_at_milliseconds)
+    try a.copy(&awaitsProtections, &c.awaits_protections)
+    try a.copy(&callingTitle, &c.calling_title)
+    try a.copy(&isFetched, &c.is_fetched)
   }
 }
 
@@ -561,12 +571,13 @@ public struct ListedSeries: WireMessage, Equatable {
   public var number: String = ""
   public var bodyPart: String = ""
   public var instanceNumbers: [UInt32] = []
+  public var isCounted: Bool = false
 
   public init() {}
   public init(
     seriesUid: String = "", instanceUids: [String] = [], modality: String = "",
     description: String = "", number: String = "", bodyPart: String = "",
-    instanceNumbers: [UInt32] = []
+    instanceNumbers: [UInt32] = [], isCounted: Bool = false
   ) {
     self.seriesUid = seriesUid
     self.instanceUids = instanceUids
@@ -575,6 +586,7 @@ public struct ListedSeries: WireMessage, Equatable {
     self.number = number
     self.bodyPart = bodyPart
     self.instanceNumbers = instanceNumbers
+    self.isCounted = isCounted
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedSeries>) { sfmedir__v1__listed_series__init(c) }
@@ -586,6 +598,7 @@ public struct ListedSeries: WireMessage, Equatable {
     try a.copy(&number, &c.number)
     try a.copy(&bodyPart, &c.body_part)
     try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
+    try a.copy(&isCounted, &c.is_counted)
   }
 }
 
@@ -596,11 +609,14 @@ public struct StoredStudy: WireMessage, Equatable {
   public var instances: [InstanceState] = []
   public var removed: Bool = false
   public var removedSeries: [String] = []
+  public var countedSeries: [StoredSeries] = []
+  public var twinUids: [String] = []
 
   public init() {}
   public init(
     files: UInt64 = 0, isIntact: Bool = false, differences: UInt32 = 0,
-    instances: [InstanceState] = [], removed: Bool = false, removedSeries: [String] = []
+    instances: [InstanceState] = [], removed: Bool = false, removedSeries: [String] = [],
+    countedSeries: [StoredSeries] = [], twinUids: [String] = []
   ) {
     self.files = files
     self.isIntact = isIntact
@@ -608,6 +624,8 @@ public struct StoredStudy: WireMessage, Equatable {
     self.instances = instances
     self.removed = removed
     self.removedSeries = removedSeries
+    self.countedSeries = countedSeries
+    self.twinUids = twinUids
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredStudy>) { sfmedir__v1__stored_study__init(c) }
@@ -618,6 +636,65 @@ public struct StoredStudy: WireMessage, Equatable {
     try a.copy(&instances, &c.instances, &c.n_instances)
     try a.copy(&removed, &c.removed)
     try a.copy(&removedSeries, &c.removed_series, &c.n_removed_series)
+    try a.copy(&countedSeries, &c.counted_series, &c.n_counted_series)
+    try a.copy(&twinUids, &c.twin_uids, &c.n_twin_uids)
+  }
+}
+
+public struct StoredSeries: WireMessage, Equatable {
+  public var seriesUid: String = ""
+  public var files: UInt64 = 0
+  public var isIntact: Bool = false
+  public var differences: UInt32 = 0
+
+  public init() {}
+  public init(
+    seriesUid: String = "", files: UInt64 = 0, isIntact: Bool = false, differences: UInt32 = 0
+  ) {
+    self.seriesUid = seriesUid
+    self.files = files
+    self.isIntact = isIntact
+    self.differences = differences
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredSeries>) { sfmedir__v1__stored_series__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredSeries, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&seriesUid, &c.series_uid)
+    try a.copy(&files, &c.files)
+    try a.copy(&isIntact, &c.is_intact)
+    try a.copy(&differences, &c.differences)
+  }
+}
+
+public struct DoubtRefiledRequest: WireMessage, Equatable {
+  public var studies: [ListedStudy] = []
+
+  public init() {}
+  public init(
+    studies: [ListedStudy] = []
+  ) {
+    self.studies = studies
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DoubtRefiledRequest>) { sfmedir__v1__doubt_refiled_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DoubtRefiledRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studies, &c.studies, &c.n_studies)
+  }
+}
+
+public struct DoubtRefiledReply: WireMessage, Equatable {
+  public var studyUids: [String] = []
+
+  public init() {}
+  public init(
+    studyUids: [String] = []
+  ) {
+    self.studyUids = studyUids
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DoubtRefiledReply>) { sfmedir__v1__doubt_refiled_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DoubtRefiledReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&studyUids, &c.study_uids, &c.n_study_uids)
   }
 }
 
@@ -770,19 +847,26 @@ public struct CheckBarredReply: WireMessage, Equatable {
 public struct CompareStudiesRequest: WireMessage, Equatable {
   public var studies: [ListedStudy] = []
   public var readsContent: Bool = false
+  public var pacs: String = ""
+  public var withDigests: Bool = false
 
   public init() {}
   public init(
-    studies: [ListedStudy] = [], readsContent: Bool = false
+    studies: [ListedStudy] = [], readsContent: Bool = false, pacs: String = "",
+    withDigests: Bool = false
   ) {
     self.studies = studies
     self.readsContent = readsContent
+    self.pacs = pacs
+    self.withDigests = withDigests
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CompareStudiesRequest>) { sfmedir__v1__compare_studies_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CompareStudiesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&studies, &c.studies, &c.n_studies)
     try a.copy(&readsContent, &c.reads_content)
+    try a.copy(&pacs, &c.pacs)
+    try a.copy(&withDigests, &c.with_digests)
   }
 }
 
@@ -825,11 +909,12 @@ public struct InstanceState: WireMessage, Equatable {
   public var erased: Bool = false
   public var removed: Bool = false
   public var differences: UInt32 = 0
+  public var fileDigest: [UInt8] = []
 
   public init() {}
   public init(
     stored: Bool = false, intact: Bool = false, classUid: String = "", erased: Bool = false,
-    removed: Bool = false, differences: UInt32 = 0
+    removed: Bool = false, differences: UInt32 = 0, fileDigest: [UInt8] = []
   ) {
     self.stored = stored
     self.intact = intact
@@ -837,6 +922,7 @@ public struct InstanceState: WireMessage, Equatable {
     self.erased = erased
     self.removed = removed
     self.differences = differences
+    self.fileDigest = fileDigest
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__InstanceState>) { sfmedir__v1__instance_state__init(c) }
@@ -847,6 +933,7 @@ public struct InstanceState: WireMessage, Equatable {
     try a.copy(&erased, &c.erased)
     try a.copy(&removed, &c.removed)
     try a.copy(&differences, &c.differences)
+    try a.copy(&fileDigest, &c.file_digest)
   }
 }
 
@@ -966,16 +1053,18 @@ public struct LabelChange: WireMessage, Equatable {
   public var labels: [Label] = []
   public var otherNames: [SubjectTarget] = []
   public var waits: Bool = false
+  public var claims: [CaseClaim] = []
 
   public init() {}
   public init(
     target: SubjectTarget? = nil, labels: [Label] = [], otherNames: [SubjectTarget] = [],
-    waits: Bool = false
+    waits: Bool = false, claims: [CaseClaim] = []
   ) {
     self.target = target
     self.labels = labels
     self.otherNames = otherNames
     self.waits = waits
+    self.claims = claims
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelChange>) { sfmedir__v1__label_change__init(c) }
@@ -984,6 +1073,7 @@ public struct LabelChange: WireMessage, Equatable {
     try a.copy(&labels, &c.labels, &c.n_labels)
     try a.copy(&otherNames, &c.other_names, &c.n_other_names)
     try a.copy(&waits, &c.waits)
+    try a.copy(&claims, &c.claims, &c.n_claims)
   }
 }
 
@@ -1019,6 +1109,69 @@ public struct WaitingPart: WireMessage, Equatable {
   }
 }
 
+public struct KeptState: WireEnum {
+  public typealias Wire = Sfmedir__V1__KeptState
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = KeptState(rawValue: 0)
+  public static let waiting = KeptState(rawValue: 1)
+  public static let rejected = KeptState(rawValue: 2)
+  public static let held = KeptState(rawValue: 3)
+  public static let ended = KeptState(rawValue: 4)
+}
+
+public struct KeptStatements: WireMessage, Equatable {
+  public var state: KeptState = KeptState(rawValue: 0)
+  public var labels: [Label] = []
+  public var holderID: [UInt8] = []
+  public var seriesID: [UInt8] = []
+  public var instanceToken: [UInt8] = []
+  public var patientID: [UInt8] = []
+  public var aliases: [PatientAlias] = []
+  public var accessions: [String] = []
+  public var namesPatient: Bool = false
+  public var command: [UInt8] = []
+  public var person: String = ""
+  public var timeMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    state: KeptState = KeptState(rawValue: 0), labels: [Label] = [], holderID: [UInt8] = [],
+    seriesID: [UInt8] = [], instanceToken: [UInt8] = [], patientID: [UInt8] = [],
+    aliases: [PatientAlias] = [], accessions: [String] = [], namesPatient: Bool = false,
+    command: [UInt8] = [], person: String = "", timeMilliseconds: UInt64 = 0
+  ) {
+    self.state = state
+    self.labels = labels
+    self.holderID = holderID
+    self.seriesID = seriesID
+    self.instanceToken = instanceToken
+    self.patientID = patientID
+    self.aliases = aliases
+    self.accessions = accessions
+    self.namesPatient = namesPatient
+    self.command = command
+    self.person = person
+    self.timeMilliseconds = timeMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeptStatements>) { sfmedir__v1__kept_statements__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeptStatements, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&state, &c.state)
+    try a.copy(&labels, &c.labels, &c.n_labels)
+    try a.copy(&holderID, &c.holder_id)
+    try a.copy(&seriesID, &c.series_id)
+    try a.copy(&instanceToken, &c.instance_token)
+    try a.copy(&patientID, &c.patient_id)
+    try a.copy(&aliases, &c.aliases, &c.n_aliases)
+    try a.copy(&accessions, &c.accessions, &c.n_accessions)
+    try a.copy(&namesPatient, &c.names_patient)
+    try a.copy(&command, &c.command)
+    try a.copy(&person, &c.person)
+    try a.copy(&timeMilliseconds, &c.time_milliseconds)
+  }
+}
+
 public struct WaitingReport: WireMessage, Equatable {
   public var accession: String = ""
   public var patientIDs: [String] = []
@@ -1049,14 +1202,17 @@ public struct LabelRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
   public var changes: [LabelChange] = []
   public var verbatim: Bool = false
+  public var importID: [UInt8] = []
 
   public init() {}
   public init(
-    command: [UInt8] = [], changes: [LabelChange] = [], verbatim: Bool = false
+    command: [UInt8] = [], changes: [LabelChange] = [], verbatim: Bool = false,
+    importID: [UInt8] = []
   ) {
     self.command = command
     self.changes = changes
     self.verbatim = verbatim
+    self.importID = importID
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelRequest>) { sfmedir__v1__label_request__init(c) }
@@ -1064,6 +1220,119 @@ public struct LabelRequest: WireMessage, Equatable {
     try a.copy(&command, &c.command)
     try a.copy(&changes, &c.changes, &c.n_changes)
     try a.copy(&verbatim, &c.verbatim)
+    try a.copy(&importID, &c.import_id)
+  }
+}
+
+public struct ImportTicket: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var id: [UInt8] = []
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], id: [UInt8] = []
+  ) {
+    self.command = command
+    self.id = id
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImportTicket>) { sfmedir__v1__import_ticket__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ImportTicket, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&id, &c.id)
+  }
+}
+
+public struct ImportState: WireEnum {
+  public typealias Wire = Sfmedir__V1__ImportState
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = ImportState(rawValue: 0)
+  public static let running = ImportState(rawValue: 1)
+  public static let abandoned = ImportState(rawValue: 2)
+  public static let undone = ImportState(rawValue: 3)
+}
+
+public struct OpenImport: WireMessage, Equatable {
+  public var ticket: ImportTicket?
+  public var state: ImportState = ImportState(rawValue: 0)
+  public var beganAtMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    ticket: ImportTicket? = nil, state: ImportState = ImportState(rawValue: 0),
+    beganAtMilliseconds: UInt64 = 0
+  ) {
+    self.ticket = ticket
+    self.state = state
+    self.beganAtMilliseconds = beganAtMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OpenImport>) { sfmedir__v1__open_import__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__OpenImport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&ticket, &c.ticket)
+    try a.copy(&state, &c.state)
+    try a.copy(&beganAtMilliseconds, &c.began_at_milliseconds)
+  }
+}
+
+public struct ImportLease: WireMessage, Equatable {
+  public var ticket: ImportTicket?
+  public var renewals: UInt64 = 0
+
+  public init() {}
+  public init(
+    ticket: ImportTicket? = nil, renewals: UInt64 = 0
+  ) {
+    self.ticket = ticket
+    self.renewals = renewals
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImportLease>) { sfmedir__v1__import_lease__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ImportLease, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&ticket, &c.ticket)
+    try a.copy(&renewals, &c.renewals)
+  }
+}
+
+public struct AbandonedImport: WireMessage, Equatable {
+  public var isUndone: Bool = false
+
+  public init() {}
+  public init(
+    isUndone: Bool = false
+  ) {
+    self.isUndone = isUndone
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AbandonedImport>) { sfmedir__v1__abandoned_import__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AbandonedImport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&isUndone, &c.is_undone)
+  }
+}
+
+public struct CaseClaim: WireMessage, Equatable {
+  public var title: String = ""
+  public var studyDates: [String] = []
+  public var birthDates: [String] = []
+  public var name: String = ""
+
+  public init() {}
+  public init(
+    title: String = "", studyDates: [String] = [], birthDates: [String] = [], name: String = ""
+  ) {
+    self.title = title
+    self.studyDates = studyDates
+    self.birthDates = birthDates
+    self.name = name
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CaseClaim>) { sfmedir__v1__case_claim__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CaseClaim, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&title, &c.title)
+    try a.copy(&studyDates, &c.study_dates, &c.n_study_dates)
+    try a.copy(&birthDates, &c.birth_dates, &c.n_birth_dates)
+    try a.copy(&name, &c.name)
   }
 }
 
@@ -1640,6 +1909,15 @@ public struct ListEntriesRequest: WireMessage, Equatable {
   }
 }
 
+public struct Misnaming: WireEnum {
+  public typealias Wire = Sfmedir__V1__Misnaming
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = Misnaming(rawValue: 0)
+  public static let name = Misnaming(rawValue: 1)
+  public static let values = Misnaming(rawValue: 2)
+}
+
 public struct FileEntry: WireMessage, Equatable {
   public var fileID: [UInt8] = []
   public var site: String = ""
@@ -1660,6 +1938,8 @@ public struct FileEntry: WireMessage, Equatable {
   public var attributes: [AttributeValues] = []
   public var isHeld: Bool = false
   public var isPainted: Bool = false
+  public var doubts: [StudyDoubt] = []
+  public var misnaming: Misnaming = Misnaming(rawValue: 0)
 
   public init() {}
   public init(
@@ -1668,7 +1948,8 @@ public struct FileEntry: WireMessage, Equatable {
     withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, position: [UInt8] = [],
     isUnreadable: Bool = false, seriesID: [UInt8] = [], studyID: [UInt8] = [],
     patientID: [UInt8] = [], namesFormerPatient: Bool = false, patient: PatientRecord? = nil,
-    attributes: [AttributeValues] = [], isHeld: Bool = false, isPainted: Bool = false
+    attributes: [AttributeValues] = [], isHeld: Bool = false, isPainted: Bool = false,
+    doubts: [StudyDoubt] = [], misnaming: Misnaming = Misnaming(rawValue: 0)
   ) {
     self.fileID = fileID
     self.site = site
@@ -1689,6 +1970,8 @@ public struct FileEntry: WireMessage, Equatable {
     self.attributes = attributes
     self.isHeld = isHeld
     self.isPainted = isPainted
+    self.doubts = doubts
+    self.misnaming = misnaming
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileEntry>) { sfmedir__v1__file_entry__init(c) }
@@ -1712,6 +1995,8 @@ public struct FileEntry: WireMessage, Equatable {
     try a.copy(&attributes, &c.attributes, &c.n_attributes)
     try a.copy(&isHeld, &c.is_held)
     try a.copy(&isPainted, &c.is_painted)
+    try a.copy(&doubts, &c.doubts, &c.n_doubts)
+    try a.copy(&misnaming, &c.misnaming)
   }
 }
 
@@ -1842,6 +2127,272 @@ public struct KeptOutImport: WireMessage, Equatable {
   }
 }
 
+public struct Carried: WireMessage, Equatable {
+  public enum Value: Equatable, Sendable {
+    case decision(CarriedDecision)
+    case doubt(CarriedDoubt)
+    case waitingResult(CarriedResult)
+    case dataset(Dataset)
+    case datasetCase(CarriedCase)
+    case removedFile(CarriedCopy)
+    case keptStatements(KeptStatements)
+  }
+
+  public var subjects: [[UInt8]] = []
+  public var value: Value?
+
+  public init() {}
+  public init(
+    subjects: [[UInt8]] = [], value: Value? = nil
+  ) {
+    self.subjects = subjects
+    self.value = value
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Carried>) { sfmedir__v1__carried__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Carried, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&subjects, &c.subjects, &c.n_subjects)
+    if a.encodes {
+      switch value {
+      case .decision(let v):
+        c.value_case.rawValue = 2
+        c.decision = v.wire(in: a)
+      case .doubt(let v):
+        c.value_case.rawValue = 3
+        c.doubt = v.wire(in: a)
+      case .waitingResult(let v):
+        c.value_case.rawValue = 4
+        c.waiting_result = v.wire(in: a)
+      case .dataset(let v):
+        c.value_case.rawValue = 5
+        c.dataset = v.wire(in: a)
+      case .datasetCase(let v):
+        c.value_case.rawValue = 6
+        c.dataset_case = v.wire(in: a)
+      case .removedFile(let v):
+        c.value_case.rawValue = 7
+        c.removed_file = v.wire(in: a)
+      case .keptStatements(let v):
+        c.value_case.rawValue = 135
+        c.kept_statements = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.value_case.rawValue {
+      case 2: value = .decision(try .init(wire: c.decision, in: a))
+      case 3: value = .doubt(try .init(wire: c.doubt, in: a))
+      case 4: value = .waitingResult(try .init(wire: c.waiting_result, in: a))
+      case 5: value = .dataset(try .init(wire: c.dataset, in: a))
+      case 6: value = .datasetCase(try .init(wire: c.dataset_case, in: a))
+      case 7: value = .removedFile(try .init(wire: c.removed_file, in: a))
+      case 135: value = .keptStatements(try .init(wire: c.kept_statements, in: a))
+      default: break
+      }
+    }
+  }
+}
+
+public struct CarriedDecision: WireMessage, Equatable {
+  public var scope: ReviewScope = ReviewScope(rawValue: 0)
+  public var verdict: ReviewVerdict = ReviewVerdict(rawValue: 0)
+  public var added: [ReviewBox] = []
+  public var cleared: [ReviewBox] = []
+  public var device: ReviewDevice?
+  public var diagnosis: String = ""
+
+  public init() {}
+  public init(
+    scope: ReviewScope = ReviewScope(rawValue: 0),
+    verdict: ReviewVerdict = ReviewVerdict(rawValue: 0), added: [ReviewBox] = [],
+    cleared: [ReviewBox] = [], device: ReviewDevice? = nil, diagnosis: String = ""
+  ) {
+    self.scope = scope
+    self.verdict = verdict
+    self.added = added
+    self.cleared = cleared
+    self.device = device
+    self.diagnosis = diagnosis
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CarriedDecision>) { sfmedir__v1__carried_decision__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CarriedDecision, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&scope, &c.scope)
+    try a.copy(&verdict, &c.verdict)
+    try a.copy(&added, &c.added, &c.n_added)
+    try a.copy(&cleared, &c.cleared, &c.n_cleared)
+    try a.copy(&device, &c.device)
+    try a.copy(&diagnosis, &c.diagnosis)
+  }
+}
+
+public struct CarriedDoubt: WireMessage, Equatable {
+  public var doubt: StudyDoubt?
+  public var isDecided: Bool = false
+
+  public init() {}
+  public init(
+    doubt: StudyDoubt? = nil, isDecided: Bool = false
+  ) {
+    self.doubt = doubt
+    self.isDecided = isDecided
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CarriedDoubt>) { sfmedir__v1__carried_doubt__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CarriedDoubt, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&doubt, &c.doubt)
+    try a.copy(&isDecided, &c.is_decided)
+  }
+}
+
+public struct CarriedResult: WireMessage, Equatable {
+  public var change: LabelChange?
+  public var receivedAtMilliseconds: UInt64 = 0
+  public var position: UInt32 = 0
+
+  public init() {}
+  public init(
+    change: LabelChange? = nil, receivedAtMilliseconds: UInt64 = 0, position: UInt32 = 0
+  ) {
+    self.change = change
+    self.receivedAtMilliseconds = receivedAtMilliseconds
+    self.position = position
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CarriedResult>) { sfmedir__v1__carried_result__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CarriedResult, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&change, &c.change)
+    try a.copy(&receivedAtMilliseconds, &c.received_at_milliseconds)
+    try a.copy(&position, &c.position)
+  }
+}
+
+public struct CarriedCase: WireMessage, Equatable {
+  public var datasetID: [UInt8] = []
+  public var name: String = ""
+  public var version: UInt32 = 0
+  public var content: DatasetCase?
+
+  public init() {}
+  public init(
+    datasetID: [UInt8] = [], name: String = "", version: UInt32 = 0, content: DatasetCase? = nil
+  ) {
+    self.datasetID = datasetID
+    self.name = name
+    self.version = version
+    self.content = content
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CarriedCase>) { sfmedir__v1__carried_case__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CarriedCase, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&datasetID, &c.dataset_id)
+    try a.copy(&name, &c.name)
+    try a.copy(&version, &c.version)
+    try a.copy(&content, &c.content)
+  }
+}
+
+public struct CarriedCopy: WireMessage, Equatable {
+  public var path: String = ""
+  public var fileName: String = ""
+  public var instanceUid: String = ""
+  public var studyUid: String = ""
+  public var labels: [Label] = []
+
+  public init() {}
+  public init(
+    path: String = "", fileName: String = "", instanceUid: String = "", studyUid: String = "",
+    labels: [Label] = []
+  ) {
+    self.path = path
+    self.fileName = fileName
+    self.instanceUid = instanceUid
+    self.studyUid = studyUid
+    self.labels = labels
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CarriedCopy>) { sfmedir__v1__carried_copy__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CarriedCopy, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&path, &c.path)
+    try a.copy(&fileName, &c.file_name)
+    try a.copy(&instanceUid, &c.instance_uid)
+    try a.copy(&studyUid, &c.study_uid)
+    try a.copy(&labels, &c.labels, &c.n_labels)
+  }
+}
+
+public struct CarriedPart: WireMessage, Equatable {
+  public var items: [Carried] = []
+  public var omissions: [String] = []
+
+  public init() {}
+  public init(
+    items: [Carried] = [], omissions: [String] = []
+  ) {
+    self.items = items
+    self.omissions = omissions
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CarriedPart>) { sfmedir__v1__carried_part__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CarriedPart, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&items, &c.items, &c.n_items)
+    try a.copy(&omissions, &c.omissions, &c.n_omissions)
+  }
+}
+
+public struct CarriedImport: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var items: [Carried] = []
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], items: [Carried] = []
+  ) {
+    self.command = command
+    self.items = items
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CarriedImport>) { sfmedir__v1__carried_import__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CarriedImport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&items, &c.items, &c.n_items)
+  }
+}
+
+public struct FinishedImport: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var fileDigests: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], fileDigests: [[UInt8]] = []
+  ) {
+    self.command = command
+    self.fileDigests = fileDigests
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FinishedImport>) { sfmedir__v1__finished_import__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FinishedImport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&fileDigests, &c.file_digests, &c.n_file_digests)
+  }
+}
+
+public struct RemovedFileRequest: WireMessage, Equatable {
+  public var fileID: [UInt8] = []
+
+  public init() {}
+  public init(
+    fileID: [UInt8] = []
+  ) {
+    self.fileID = fileID
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemovedFileRequest>) { sfmedir__v1__removed_file_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RemovedFileRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileID, &c.file_id)
+  }
+}
+
 public struct HeadStatus: WireMessage, Equatable {
   public var key: String = ""
   public var classes: UInt32 = 0
@@ -1943,6 +2494,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var reportsToEmbed: UInt64 = 0
   public var furtherEncoders: [EncoderStatus] = []
   public var jobs: [JobStatus] = []
+  public var studiesInDoubt: UInt64 = 0
+  public var headsWithObjectors: [String] = []
 
   public init() {}
   public init(
@@ -1953,7 +2506,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
     pixels: PixelStatus? = nil, findings: FindingsReply? = nil, sentenceModel: String = "",
-    reportsToEmbed: UInt64 = 0, furtherEncoders: [EncoderStatus] = [], jobs: [JobStatus] = []
+    reportsToEmbed: UInt64 = 0, furtherEncoders: [EncoderStatus] = [], jobs: [JobStatus] = [],
+    studiesInDoubt: UInt64 = 0, headsWithObjectors: [String] = []
   ) {
     self.node = node
     self.role = role
@@ -1981,6 +2535,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.reportsToEmbed = reportsToEmbed
     self.furtherEncoders = furtherEncoders
     self.jobs = jobs
+    self.studiesInDoubt = studiesInDoubt
+    self.headsWithObjectors = headsWithObjectors
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -2011,6 +2567,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&reportsToEmbed, &c.reports_to_embed)
     try a.copy(&furtherEncoders, &c.further_encoders, &c.n_further_encoders)
     try a.copy(&jobs, &c.jobs, &c.n_jobs)
+    try a.copy(&studiesInDoubt, &c.studies_in_doubt)
+    try a.copy(&headsWithObjectors, &c.heads_with_objectors, &c.n_heads_with_objectors)
   }
 }
 
@@ -2041,16 +2599,18 @@ public struct TrainingRecord: WireMessage, Equatable {
   public var termsDigest: [UInt8] = []
   public var isHead: Bool = false
   public var pictures: ExclusionQuestion?
+  public var target: String = ""
 
   public init() {}
   public init(
     campaign: String = "", termsDigest: [UInt8] = [], isHead: Bool = false,
-    pictures: ExclusionQuestion? = nil
+    pictures: ExclusionQuestion? = nil, target: String = ""
   ) {
     self.campaign = campaign
     self.termsDigest = termsDigest
     self.isHead = isHead
     self.pictures = pictures
+    self.target = target
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TrainingRecord>) { sfmedir__v1__training_record__init(c) }
@@ -2059,6 +2619,7 @@ public struct TrainingRecord: WireMessage, Equatable {
     try a.copy(&termsDigest, &c.terms_digest)
     try a.copy(&isHead, &c.is_head)
     try a.copy(&pictures, &c.pictures)
+    try a.copy(&target, &c.target)
   }
 }
 
@@ -2243,7 +2804,9 @@ public enum ImageOwnerMethods {
   public static let checkBarred = Method<CheckBarredRequest, CheckBarredReply>(
     "sfmedir.v1.ImageOwner/CheckBarred", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let compareStudies = Method<CompareStudiesRequest, CompareStudiesReply>(
-    "sfmedir.v1.ImageOwner/CompareStudies", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+    "sfmedir.v1.ImageOwner/CompareStudies", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let doubtRefiled = Method<DoubtRefiledRequest, DoubtRefiledReply>(
+    "sfmedir.v1.ImageOwner/DoubtRefiled", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let checkSpool = Method<SpoolQuestion, SpoolAnswer>(
     "sfmedir.v1.ImageOwner/CheckSpool", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let getBucketLag = Method<Empty, BucketLag>(
@@ -2256,6 +2819,14 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/ExportKeptOut", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let importKeptOut = Method<KeptOutImport, ChangeReply>(
     "sfmedir.v1.ImageOwner/ImportKeptOut", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let exportAttachments = Method<Empty, CarriedPart>(
+    "sfmedir.v1.ImageOwner/ExportAttachments", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let exportRemovedFile = Method<RemovedFileRequest, FileMetadata>(
+    "sfmedir.v1.ImageOwner/ExportRemovedFile", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let importAttachments = Method<CarriedImport, ChangeReply>(
+    "sfmedir.v1.ImageOwner/ImportAttachments", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let finishImport = Method<FinishedImport, ChangeReply>(
+    "sfmedir.v1.ImageOwner/FinishImport", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let findErasureSubjects = Method<SubjectTarget, ErasureSubjects>(
     "sfmedir.v1.ImageOwner/FindErasureSubjects", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let move = Method<MoveRequest, ChangeReply>(
@@ -2278,6 +2849,14 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/MoveStudies", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let confirmPatients = Method<ChangePatientsRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/ConfirmPatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let confirmStudies = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/ConfirmStudies", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let acceptStatements = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/AcceptStatements", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let rejectStatements = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/RejectStatements", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let readWaitingStatements = Method<SubjectTarget, ReportText>(
+    "sfmedir.v1.ImageOwner/ReadWaitingStatements", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listReviewGroups = Method<ReviewLimit, ReviewReply>(
     "sfmedir.v1.ImageOwner/ListReviewGroups", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listReviewPictures = Method<ReviewSelection, ReviewReply>(
@@ -2314,6 +2893,14 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/SetLabels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let previewLabels = Method<LabelRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/PreviewLabels", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let beginLabelImport = Method<ImportTicket, Empty>(
+    "sfmedir.v1.ImageOwner/BeginLabelImport", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let renewLabelImport = Method<ImportTicket, Empty>(
+    "sfmedir.v1.ImageOwner/RenewLabelImport", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let finishLabelImport = Method<ImportTicket, Empty>(
+    "sfmedir.v1.ImageOwner/FinishLabelImport", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let abandonLabelImport = Method<ImportTicket, AbandonedImport>(
+    "sfmedir.v1.ImageOwner/AbandonLabelImport", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let readReport = Method<Label, ReportText>(
     "sfmedir.v1.ImageOwner/ReadReport", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let listWaitingReports = Method<PageRequest, WaitingReportPage>(

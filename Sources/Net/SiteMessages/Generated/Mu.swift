@@ -17,6 +17,8 @@ public struct OmissionReason: WireEnum {
   public static let blocked = OmissionReason(rawValue: 7)
   public static let checkFailed = OmissionReason(rawValue: 8)
   public static let noDetector = OmissionReason(rawValue: 9)
+  public static let inDoubt = OmissionReason(rawValue: 140)
+  public static let otherPerson = OmissionReason(rawValue: 141)
 }
 
 public struct Omission: WireMessage, Equatable {

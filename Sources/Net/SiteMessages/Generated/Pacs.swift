@@ -177,12 +177,13 @@ public struct ComparePacsRequest: WireMessage, Equatable {
   public var readsContent: Bool = false
   public var seconds: UInt32 = 0
   public var comparison: UInt64 = 0
+  public var restarts: Bool = false
 
   public init() {}
   public init(
     pacs: String = "", kind: ComparisonKind = ComparisonKind(rawValue: 0), since: String = "",
     until: String = "", withoutUndated: Bool = false, readsContent: Bool = false,
-    seconds: UInt32 = 0, comparison: UInt64 = 0
+    seconds: UInt32 = 0, comparison: UInt64 = 0, restarts: Bool = false
   ) {
     self.pacs = pacs
     self.kind = kind
@@ -192,6 +193,7 @@ public struct ComparePacsRequest: WireMessage, Equatable {
     self.readsContent = readsContent
     self.seconds = seconds
     self.comparison = comparison
+    self.restarts = restarts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ComparePacsRequest>) { sfmedir__v1__compare_pacs_request__init(c) }
@@ -204,6 +206,7 @@ public struct ComparePacsRequest: WireMessage, Equatable {
     try a.copy(&readsContent, &c.reads_content)
     try a.copy(&seconds, &c.seconds)
     try a.copy(&comparison, &c.comparison)
+    try a.copy(&restarts, &c.restarts)
   }
 }
 
@@ -217,12 +220,13 @@ public struct ComparedStudy: WireMessage, Equatable {
   public var removed: UInt64 = 0
   public var problem: String = ""
   public var isCut: Bool = false
+  public var isRefiled: Bool = false
 
   public init() {}
   public init(
     studyUid: String = "", date: String = "", instances: UInt64 = 0, missing: UInt64 = 0,
     fetched: UInt64 = 0, erased: UInt64 = 0, removed: UInt64 = 0, problem: String = "",
-    isCut: Bool = false
+    isCut: Bool = false, isRefiled: Bool = false
   ) {
     self.studyUid = studyUid
     self.date = date
@@ -233,6 +237,7 @@ public struct ComparedStudy: WireMessage, Equatable {
     self.removed = removed
     self.problem = problem
     self.isCut = isCut
+    self.isRefiled = isRefiled
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ComparedStudy>) { sfmedir__v1__compared_study__init(c) }
@@ -246,6 +251,7 @@ public struct ComparedStudy: WireMessage, Equatable {
     try a.copy(&removed, &c.removed)
     try a.copy(&problem, &c.problem)
     try a.copy(&isCut, &c.is_cut)
+    try a.copy(&isRefiled, &c.is_refiled)
   }
 }
 
@@ -259,12 +265,15 @@ public struct ComparePacsReply: WireMessage, Equatable {
   public var signature: [UInt8] = []
   public var certificates: String = ""
   public var isLast: Bool = false
+  public var comparedObjects: UInt64 = 0
+  public var resumedFromMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
     comparison: UInt64 = 0, expectedStudies: UInt64 = 0, studies: [ComparedStudy] = [],
     instanceUids: [String] = [], statement: [UInt8] = [], page: [UInt8] = [],
-    signature: [UInt8] = [], certificates: String = "", isLast: Bool = false
+    signature: [UInt8] = [], certificates: String = "", isLast: Bool = false,
+    comparedObjects: UInt64 = 0, resumedFromMilliseconds: UInt64 = 0
   ) {
     self.comparison = comparison
     self.expectedStudies = expectedStudies
@@ -275,6 +284,8 @@ public struct ComparePacsReply: WireMessage, Equatable {
     self.signature = signature
     self.certificates = certificates
     self.isLast = isLast
+    self.comparedObjects = comparedObjects
+    self.resumedFromMilliseconds = resumedFromMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ComparePacsReply>) { sfmedir__v1__compare_pacs_reply__init(c) }
@@ -288,6 +299,8 @@ public struct ComparePacsReply: WireMessage, Equatable {
     try a.copy(&signature, &c.signature)
     try a.copy(&certificates, &c.certificates)
     try a.copy(&isLast, &c.is_last)
+    try a.copy(&comparedObjects, &c.compared_objects)
+    try a.copy(&resumedFromMilliseconds, &c.resumed_from_milliseconds)
   }
 }
 

@@ -109,12 +109,13 @@ public struct PatientStudy: WireMessage, Equatable {
   public var stated: PatientAlias?
   public var namedIDs: [[UInt8]] = []
   public var holdIDs: [[UInt8]] = []
+  public var doubts: [StudyDoubt] = []
 
   public init() {}
   public init(
     studyID: [UInt8] = [], date: String = "", description: String = "", accession: String = "",
     modalities: [String] = [], counts: SubjectCounts? = nil, stated: PatientAlias? = nil,
-    namedIDs: [[UInt8]] = [], holdIDs: [[UInt8]] = []
+    namedIDs: [[UInt8]] = [], holdIDs: [[UInt8]] = [], doubts: [StudyDoubt] = []
   ) {
     self.studyID = studyID
     self.date = date
@@ -125,6 +126,7 @@ public struct PatientStudy: WireMessage, Equatable {
     self.stated = stated
     self.namedIDs = namedIDs
     self.holdIDs = holdIDs
+    self.doubts = doubts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientStudy>) { sfmedir__v1__patient_study__init(c) }
@@ -138,6 +140,7 @@ public struct PatientStudy: WireMessage, Equatable {
     try a.copy(&stated, &c.stated)
     try a.copy(&namedIDs, &c.named_ids, &c.n_named_ids)
     try a.copy(&holdIDs, &c.hold_ids, &c.n_hold_ids)
+    try a.copy(&doubts, &c.doubts, &c.n_doubts)
   }
 }
 
@@ -167,6 +170,91 @@ public struct PatientReport: WireMessage, Equatable {
     try a.copy(&studies, &c.studies, &c.n_studies)
     try a.copy(&withheld, &c.withheld)
     try a.copy(&holds, &c.holds, &c.n_holds)
+  }
+}
+
+public struct StudyDoubtReason: WireEnum {
+  public typealias Wire = Sfmedir__V1__StudyDoubtReason
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = StudyDoubtReason(rawValue: 0)
+  public static let refiled = StudyDoubtReason(rawValue: 1)
+  public static let takenBack = StudyDoubtReason(rawValue: 2)
+  public static let statements = StudyDoubtReason(rawValue: 3)
+  public static let unfinishedImport = StudyDoubtReason(rawValue: 150)
+}
+
+public struct StudyDoubt: WireMessage, Equatable {
+  public var reason: StudyDoubtReason = StudyDoubtReason(rawValue: 0)
+  public var otherStudy: [UInt8] = []
+  public var otherPatient: [UInt8] = []
+
+  public init() {}
+  public init(
+    reason: StudyDoubtReason = StudyDoubtReason(rawValue: 0), otherStudy: [UInt8] = [],
+    otherPatient: [UInt8] = []
+  ) {
+    self.reason = reason
+    self.otherStudy = otherStudy
+    self.otherPatient = otherPatient
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StudyDoubt>) { sfmedir__v1__study_doubt__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StudyDoubt, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reason, &c.reason)
+    try a.copy(&otherStudy, &c.other_study)
+    try a.copy(&otherPatient, &c.other_patient)
+  }
+}
+
+public struct StudyDoubts: WireMessage, Equatable {
+  public var open: [StudyDoubt] = []
+  public var decided: [StudyDoubt] = []
+
+  public init() {}
+  public init(
+    open: [StudyDoubt] = [], decided: [StudyDoubt] = []
+  ) {
+    self.open = open
+    self.decided = decided
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StudyDoubts>) { sfmedir__v1__study_doubts__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StudyDoubts, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&open, &c.open, &c.n_open)
+    try a.copy(&decided, &c.decided, &c.n_decided)
+  }
+}
+
+public struct SharesExamined: WireMessage, Equatable {
+  public var rules: UInt32 = 0
+
+  public init() {}
+  public init(
+    rules: UInt32 = 0
+  ) {
+    self.rules = rules
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SharesExamined>) { sfmedir__v1__shares_examined__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SharesExamined, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&rules, &c.rules)
+  }
+}
+
+public struct ListsFollowed: WireMessage, Equatable {
+  public var rules: UInt32 = 0
+
+  public init() {}
+  public init(
+    rules: UInt32 = 0
+  ) {
+    self.rules = rules
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListsFollowed>) { sfmedir__v1__lists_followed__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListsFollowed, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&rules, &c.rules)
   }
 }
 

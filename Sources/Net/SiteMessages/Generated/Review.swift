@@ -86,12 +86,16 @@ public struct ReviewDecision: WireMessage, Equatable {
   public var added: [ReviewBox] = []
   public var cleared: [ReviewBox] = []
   public var title: String = ""
+  public var overruled: [[UInt8]] = []
+  public var seenUntilMilliseconds: UInt64 = 0
+  public var device: ReviewDevice?
 
   public init() {}
   public init(
     scope: ReviewScope = ReviewScope(rawValue: 0), subject: [UInt8] = [],
     verdict: ReviewVerdict = ReviewVerdict(rawValue: 0), added: [ReviewBox] = [],
-    cleared: [ReviewBox] = [], title: String = ""
+    cleared: [ReviewBox] = [], title: String = "", overruled: [[UInt8]] = [],
+    seenUntilMilliseconds: UInt64 = 0, device: ReviewDevice? = nil
   ) {
     self.scope = scope
     self.subject = subject
@@ -99,6 +103,9 @@ public struct ReviewDecision: WireMessage, Equatable {
     self.added = added
     self.cleared = cleared
     self.title = title
+    self.overruled = overruled
+    self.seenUntilMilliseconds = seenUntilMilliseconds
+    self.device = device
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReviewDecision>) { sfmedir__v1__review_decision__init(c) }
@@ -109,6 +116,54 @@ public struct ReviewDecision: WireMessage, Equatable {
     try a.copy(&added, &c.added, &c.n_added)
     try a.copy(&cleared, &c.cleared, &c.n_cleared)
     try a.copy(&title, &c.title)
+    try a.copy(&overruled, &c.overruled, &c.n_overruled)
+    try a.copy(&seenUntilMilliseconds, &c.seen_until_milliseconds)
+    try a.copy(&device, &c.device)
+  }
+}
+
+public struct PictureName: WireMessage, Equatable {
+  public var instance: [UInt8] = []
+  public var pixels: [UInt8] = []
+
+  public init() {}
+  public init(
+    instance: [UInt8] = [], pixels: [UInt8] = []
+  ) {
+    self.instance = instance
+    self.pixels = pixels
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PictureName>) { sfmedir__v1__picture_name__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PictureName, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&instance, &c.instance)
+    try a.copy(&pixels, &c.pixels)
+  }
+}
+
+public struct KeptProtection: WireMessage, Equatable {
+  public var series: [UInt8] = []
+  public var decision: ReviewDecision?
+  public var pictures: [PictureName] = []
+  public var part: UInt32 = 0
+
+  public init() {}
+  public init(
+    series: [UInt8] = [], decision: ReviewDecision? = nil, pictures: [PictureName] = [],
+    part: UInt32 = 0
+  ) {
+    self.series = series
+    self.decision = decision
+    self.pictures = pictures
+    self.part = part
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeptProtection>) { sfmedir__v1__kept_protection__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeptProtection, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&series, &c.series)
+    try a.copy(&decision, &c.decision)
+    try a.copy(&pictures, &c.pictures, &c.n_pictures)
+    try a.copy(&part, &c.part)
   }
 }
 

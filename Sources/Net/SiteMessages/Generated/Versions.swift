@@ -48,18 +48,20 @@ public struct InstanceTombstone: WireMessage, Equatable {
   public var departure: Departure = Departure(rawValue: 0)
   public var atMilliseconds: UInt64 = 0
   public var version: VersionDigest?
+  public var replacedBy: [UInt8] = []
 
   public init() {}
   public init(
     instanceToken: [UInt8] = [], fileID: [UInt8] = [],
     departure: Departure = Departure(rawValue: 0), atMilliseconds: UInt64 = 0,
-    version: VersionDigest? = nil
+    version: VersionDigest? = nil, replacedBy: [UInt8] = []
   ) {
     self.instanceToken = instanceToken
     self.fileID = fileID
     self.departure = departure
     self.atMilliseconds = atMilliseconds
     self.version = version
+    self.replacedBy = replacedBy
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__InstanceTombstone>) { sfmedir__v1__instance_tombstone__init(c) }
@@ -69,6 +71,7 @@ public struct InstanceTombstone: WireMessage, Equatable {
     try a.copy(&departure, &c.departure)
     try a.copy(&atMilliseconds, &c.at_milliseconds)
     try a.copy(&version, &c.version)
+    try a.copy(&replacedBy, &c.replaced_by)
   }
 }
 
@@ -88,6 +91,22 @@ public struct Tombstones: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__Tombstones, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&instances, &c.instances, &c.n_instances)
     try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
+  }
+}
+
+public struct PictureSamples: WireMessage, Equatable {
+  public var listedBy: [String] = []
+
+  public init() {}
+  public init(
+    listedBy: [String] = []
+  ) {
+    self.listedBy = listedBy
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PictureSamples>) { sfmedir__v1__picture_samples__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PictureSamples, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&listedBy, &c.listed_by, &c.n_listed_by)
   }
 }
 
