@@ -11,10 +11,14 @@ extension StudyDoubts: TypedValue {
   /// The most open doubts of a study, and the most decided ones.
   package static let maximumCount = 32
 
-  /// The token of each row that has an open doubt.
+  /// The token of each row with an open doubt that staff must decide.
   package static let openMark = rowType.mark(ofVersion: 0)
 
-  package var tokens: [[UInt8]] { open.isEmpty ? [] : [Self.openMark] }
+  /// The tokens of the row. An import ends its own doubts, and may have one for each study of an
+  /// archive, so these give no token.
+  package var tokens: [[UInt8]] {
+    open.allSatisfy { $0.reason == .unfinishedImport } ? [] : [Self.openMark]
+  }
 
   public static func change(from before: Self?, to after: Self?, by action: RowAction) -> String? {
     let old = before?.open ?? []
