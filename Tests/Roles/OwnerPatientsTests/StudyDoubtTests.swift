@@ -48,7 +48,7 @@ import Testing
     let late = try await fixture.store(slice(9, Person.anna.with([.studyUID: "1.8.1"])))
     #expect(try await !fixture.isShared(late.fileID))
     #expect(try await fixture.doubtful() == [study.patientID])
-    #expect(await fixture.featureStatus().studiesInDoubt == 1)
+    #expect(await fixture.daemon.featureStatus().studiesInDoubt == 1)
 
     #expect(try await !fixture.decide(.acceptStatements, [study.studyID]).hasChanged)
     let confirmed = try await fixture.decide(.confirmStudies, [study.studyID])
@@ -86,7 +86,7 @@ import Testing
     try await raise(.refiled, about: study)
     try await fixture.remove(study.studyID)
     #expect(try await fixture.doubtful() == [])
-    #expect(await fixture.featureStatus().studiesInDoubt == 0)
+    #expect(await fixture.daemon.featureStatus().studiesInDoubt == 0)
     try await fixture.remove(study.studyID, restores: true)
     #expect(try await fixture.patient(study.studyID).studies.map(\.doubts.count) == [1])
   }
