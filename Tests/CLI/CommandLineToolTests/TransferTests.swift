@@ -122,7 +122,10 @@ import Testing
 
     let first = try await export(old, to: "old")
     #expect(first.attachments.count == 6)
-    try await take(first) { #expect(try await doubts().count { $0 == .unfinishedImport } == 3) }
+    try await take(first) {
+      let open = try await doubts()
+      #expect(open == Array(repeating: .unfinishedImport, count: 3))
+    }
     try await take(first)
     try await new.pass("pixels")
     #expect(try await doubts() == [.takenBack])
