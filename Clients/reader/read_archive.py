@@ -30,7 +30,7 @@ from archive_decoding import Unreadable, be32, be64, hkdf, number, open_seal, pa
 # What bad bytes or a bad disk can raise. A missing key or fact raises KeyError.
 FAILURES = (Unreadable, InvalidTag, DecodeError, ZstdError, zlib.error, struct.error, LookupError,
             ValueError, OSError)
-LATER_FORMAT = "the archive has a later format than 1; use a newer version of this reader"
+LATER_FORMAT = "the archive has a later format than 3; use a newer version of this reader"
 SHADOW_STRIPE = 256 << 10
 
 # The values of the enums in Protos/.
@@ -145,7 +145,7 @@ class Archive:
         self.has_problems = False
         state, self.keys = self.newest_root(root_key)
         end_name, self.end = self.find_end()
-        require(state.format <= 2 and self.end.format <= 2, LATER_FORMAT)
+        require(state.format <= 3 and self.end.format <= 3, LATER_FORMAT)
         self.facts = self.read_facts(self.blocks_in_use(end_name))
         # The highest version of a row comes last, and replaces the others.
         self.rows = {key[:3]: fact.row for key, fact in sorted(self.facts[ROW_FACT].items())}
@@ -206,7 +206,7 @@ class Archive:
         """journal.md, Facts; README.md, Later formats. Returns the values by kind and key."""
         facts = defaultdict(dict)
         for block in blocks:
-            if block.format > 2:
+            if block.format > 3:
                 self.report("the journal has a block of a later format")
             for fact in block.facts:
                 kind = fact.key.kind

@@ -6,9 +6,12 @@ package enum ClusterLevel {
   package static let first: UInt32 = 1
   /// The highest level that this version supports, and the highest format that it reads. A new
   /// cluster begins at this level.
-  package static let highest: UInt32 = 2
+  package static let highest: UInt32 = 3
   /// The level from which a site can have typed rows.
   package static let ofTypedRows: UInt32 = 2
+  /// The level from which an erasure reaches the reports that a study had before it left its
+  /// patient.
+  package static let ofKeptStatements: UInt32 = 3
 
   /// Returns the value of the field `format` in the blocks and roots of a level. Format 1 omits it.
   package static func statedFormat(at level: UInt32) -> UInt32 { level > first ? level : 0 }

@@ -126,8 +126,24 @@ extension ErasedPatients {
     let stored = try await TargetResolver(draft).erasedIDs(of: target)
     let kept = try await keptPeople(of: target, stored.compactMap { Subject($0)?.patientID })
     let ids = Set(stored).union(kept.keys).sorted { $0.lexicographicallyPrecedes($1) }
+    try await requireLevel(toErase: ids)
     let described = try await describe(ids, of: target, kept: kept)
     return ErasureSubjects(subjectIDs: ids, erasedPatients: described)
+  }
+
+  /// Throws `LevelTooLow` if masters would leave the history of statements that are kept for one of
+  /// these patients.
+  private func requireLevel(toErase ids: [[UInt8]]) async throws {
+    let patients = ids.filter { Subject($0)?.level == .patient }
+    let isKept = try await draft.keptRows(under: patients).contains {
+      !$0.value.aliases.isEmpty && patients.contains($0.value.patientID)
+    }
+    guard isKept, try await draft.owner.rows.level(draft.context) < ClusterLevel.ofKeptStatements
+    else { return }
+    throw RPCError(
+      .levelTooLow,
+      "a study with this patient's report has gone to another person, and the cluster's level is"
+        + " too low to erase that report; run 'sfmedir admin upgrade' first")
   }
 
   /// Returns the aliases of the target's patients who have no study, but statements that are kept

@@ -44,7 +44,7 @@ import Testing
         try await cluster.run(["admin", "upgrade"]).status == 0
       }
       try await cluster.killAllAndRestart()
-      #expect(try await cluster.level() == 2)
+      #expect(try await cluster.level() == 3)
       try await frozen.expectSpooledObject(in: cluster)
       try await cluster.uploadSeries(1)
       // The owner is writing the objects with outdated pseudonymised forms anew.
@@ -58,7 +58,7 @@ import Testing
 
       // Blocks of both formats rebuild the masters, at the level that they had.
       try await cluster.restore(keyStore: false, masters: true)
-      #expect(try await cluster.level() == 2)
+      #expect(try await cluster.level() == 3)
       try await frozen.expectExport(from: cluster)
     }
   }
@@ -74,6 +74,10 @@ import Testing
       try await frozen.expectSpooledObject(in: cluster)
       try await frozen.expectNorthAndToken(in: cluster)
       #expect(try await cluster.level() == 2)
+      try await eventually("the upgrade") {
+        try await cluster.run(["admin", "upgrade"]).status == 0
+      }
+      #expect(try await cluster.level() == 3)
       try await eventually("equal states") { try await cluster.differingTables() == [] }
     }
   }

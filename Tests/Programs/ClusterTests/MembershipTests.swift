@@ -46,7 +46,7 @@ extension InspectionTests {
       for node in ["mcs-1", "witness-1"] { try await cluster.lines(of: ["node", "remove", node]) }
       witness.kill()
       try await cluster.lines(of: ["status", "--wait", "60"])
-      #expect(try await cluster.lines(of: ["upgrade"]).last?["level"]?.number == 2)
+      #expect(try await cluster.lines(of: ["upgrade"]).last?["level"]?.number == 3)
       #expect(ids.count == 3)
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
     }

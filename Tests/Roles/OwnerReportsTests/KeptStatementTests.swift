@@ -177,6 +177,15 @@ import Testing
     #expect(try await fixture.listed(.id(study.studyID)).count == 1)
   }
 
+  @Test func atLevelTwoOnlyTheErasureOfAKeptReportWaitsForTheUpgrade() async throws {
+    try await fixture.result(text)
+    fixture.master.alter(MasterCloudMethods.lookup) { $0.level = 2 }
+    try await giveAway(by: .move)
+    #expect(try await fixture.erasedIDs(.id(his.patientID)) == [his.patientID])
+    let refusal = await refusalOf { try await fixture.erasedIDs(.id(hers.patientID)) }
+    #expect(refusal?.reason == .levelTooLow && refusal?.message.contains("admin upgrade") == true)
+  }
+
   @Test func aPatientWithoutAnyStudyCanBeErasedByHerID() async throws {
     let cleo: Person = [.patientID: "300", .patientName: "Cohen^Cleo", .birthDate: "19700101"]
     let study = try await fixture.study(7, of: cleo)

@@ -27,9 +27,9 @@ def test_the_first_release_can_return_only_until_the_switch(lab, first_release):
     wait_for("the upgrade", lambda: cluster.attempt("admin", "upgrade")[0] == 0)
     cluster.command("label", file, "grade=2")
 
-    install(cluster, first_release, ["mcs-1"], refusal="the cluster is at level 2")
+    install(cluster, first_release, ["mcs-1"], refusal="the cluster is at level 3")
     reading = ("check", *sorted(cluster.folder.glob("state/scs-*")), "--key", cluster.sheet)
-    DevCluster(first_release, cluster.folder).sfmedir(*reading, refusal="the archive has format 2")
+    DevCluster(first_release, cluster.folder).sfmedir(*reading, refusal="the archive has format 3")
 
 
 @pytest.mark.timeout(2 * 3600)

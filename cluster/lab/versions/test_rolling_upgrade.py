@@ -156,13 +156,12 @@ def test_a_released_cluster_is_upgraded_under_load_and_can_return(lab, released)
         cluster.programs = PROGRAMS
         install(cluster, PROGRAMS, SITE + CLOUD[::-1])
         people.call("admin", "upgrade")
-        assert (status(cluster)["upgrade_unfinished"], status(cluster)["level"]) == (False, 2)
+        assert (status(cluster)["upgrade_unfinished"], status(cluster)["level"]) == (False, 3)
     people.verify(records)
 
-    slaves = sorted(cluster.folder.glob("state/scs-*"))
-    for programs in (released, PROGRAMS):
-        reader = DevCluster(programs, cluster.folder)
-        lines = reader.sfmedir("check", *slaves, "--key", cluster.sheet)
-        assert lines[-1]["files"] == len(people.originals)
+    reading = ("check", *sorted(cluster.folder.glob("state/scs-*")), "--key", cluster.sheet)
+    DevCluster(released, cluster.folder).sfmedir(*reading, refusal="the archive has format 3")
+    lines = DevCluster(PROGRAMS, cluster.folder).sfmedir(*reading)
+    assert lines[-1]["files"] == len(people.originals)
     figures = {"files": len(people.originals), "calls": people.calls, "slowest": people.slowest}
     print(json.dumps(figures | {"failed": len(people.outages), "outages": people.outages}))

@@ -21,6 +21,8 @@ struct ErasureScope: StateTable {
   /// Whether the rules of level 2 apply. A restore can bring an order of that level to a state from
   /// before the upgrade.
   let keepsNames: Bool
+  /// Whether the rules of level 3 apply.
+  let reachesStatements: Bool
   private let described: [[UInt8]: ErasedPatient]
   private let formerFiles: Set<[UInt8]>
   private let formerObjects: Set<[UInt8]>
@@ -44,6 +46,7 @@ struct ErasureScope: StateTable {
     self.order = order
     isRepeated = erase.isRepeated
     keepsNames = try database.level() >= 2 || order.needsLevelTwo
+    reachesStatements = try database.level() >= ClusterLevel.ofKeptStatements
     described = Dictionary(order.patients.map { ($0.patientID, $0) }) { first, _ in first }
     formerFiles = Set(order.patients.flatMap(\.formerFiles))
     formerObjects = Set(order.patients.flatMap(\.formerObjects))
@@ -138,8 +141,8 @@ struct ErasureScope: StateTable {
   /// Whether the site has anything under this id.
   func exists(_ id: [UInt8]) throws -> Bool {
     // An owner describes a patient without any file only if it keeps that person's statements.
-    if let patient = described[id], patient.studyIDs.isEmpty, patient.formerFiles.isEmpty,
-      patient.formerObjects.isEmpty
+    if reachesStatements, let patient = described[id], patient.studyIDs.isEmpty,
+      patient.formerFiles.isEmpty, patient.formerObjects.isEmpty
     {
       return true
     }

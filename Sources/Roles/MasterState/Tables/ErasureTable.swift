@@ -103,7 +103,7 @@ package struct ErasureTable: StateTable {
       for patient in try scope.parents(of: [study]) { try note(patient, in: study, by: order) }
     }
     try erasedNames(of: order.site).add(scope.barredNames(), by: order)
-    try scope.forgetDepartedLabels()
+    if scope.reachesStatements { try scope.forgetDepartedLabels() }
     try scope.forgetFormerPatients()
     return try scope.formerPictures()
   }

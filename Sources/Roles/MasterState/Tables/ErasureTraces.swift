@@ -135,6 +135,7 @@ extension ErasureScope {
     ]
     let versions = try database.all("SELECT version FROM \(former)", values) { $0.integer(0) }
     try database.query("DELETE FROM \(former)", values)
+    // Only level 3 forgets versions that can have references.
     for version in versions { try rowReferences(of: site).remove(name, version: version) }
     let table = rowTable(of: site)
     if try table.present(name)?.stated.deleted == true, try table.versions(of: name).count == 1 {

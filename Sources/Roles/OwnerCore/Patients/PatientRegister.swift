@@ -84,7 +84,7 @@ package struct PatientRegister {
   // MARK: Doubts
 
   /// Whether staff have declared the two to be different people.
-  func areStrangers(_ one: PatientID, _ other: PatientID) -> Bool {
+  package func areStrangers(_ one: PatientID, _ other: PatientID) -> Bool {
     func excludes(_ one: PatientID, _ other: PatientID) -> Bool {
       let ids = [other.bytes] + (self[other]?.formerIDs ?? [])
       return self[one]?.strangers.contains(where: ids.contains) == true

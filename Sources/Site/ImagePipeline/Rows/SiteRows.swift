@@ -26,6 +26,18 @@ public struct SiteRows: Sendable {
   ///   the cluster's status.
   public func requireLevel(as role: Role = .imageOwner, _ context: CallContext) async throws {
     if hasLevel.withLock({ $0 }) { return }
+    let level = try await self.level(as: role, context)
+    guard level >= ClusterLevel.ofTypedRows else {
+      throw RPCError(
+        .levelTooLow,
+        "the cluster is at level \(level), where this version only reads; install it on all"
+          + " machines, then run 'sfmedir admin upgrade'")
+    }
+    hasLevel.withLock { $0 = true }
+  }
+
+  /// Asks the leader for the cluster's level.
+  package func level(as role: Role = .imageOwner, _ context: CallContext) async throws -> UInt32 {
     let stated: UInt32?
     if role == .imageOwner {
       let request = LookupRequest(typedNames: [Array(repeating: 0, count: ObjectLimits.tokenBytes)])
@@ -36,14 +48,7 @@ public struct SiteRows: Sendable {
           MasterCloudMethods.clusterStatus, Empty(), CallOptions(within: context))
       }.level
     }
-    let level = max(ClusterLevel.first, stated ?? 0)
-    guard level >= ClusterLevel.ofTypedRows else {
-      throw RPCError(
-        .levelTooLow,
-        "the cluster is at level \(level), where this version only reads; install it on all"
-          + " machines, then run 'sfmedir admin upgrade'")
-    }
-    hasLevel.withLock { $0 = true }
+    return max(ClusterLevel.first, stated ?? 0)
   }
 
   /// Reads rows from the leader. Returns them encrypted, with a cipher that has the keys that they
