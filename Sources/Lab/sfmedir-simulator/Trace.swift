@@ -9,6 +9,8 @@ enum Promise: String {
   case access
   /// No patient is two people, and an act on a person reaches all of that person and nobody else.
   case person
+  /// No objection, hold, block, box or doubt weakens without a person's decision.
+  case protection
   /// The slaves and the recovery sheet give what was acknowledged.
   case restore
   /// A healthy status, and the exit code 0 of a command, report the true state of the cluster.

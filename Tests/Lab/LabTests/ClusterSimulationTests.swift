@@ -8,6 +8,10 @@ import Testing
     try await simulate("--seeds", "2")
   }
 
+  @Test func noPairOfFeaturesBreaksARule() async throws {
+    try await simulate("pairs", "--seeds", "2")
+  }
+
   @Test func aSeedGivesTheSameTraceTwice() async throws {
     try await simulate("grant-before-loss", "--twice")
   }

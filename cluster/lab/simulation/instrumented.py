@@ -10,7 +10,7 @@ import subprocess
 
 from cluster.lab.harness import source_copy
 
-from .planted import FAULTS
+from .planted import FAULTS, PAIR_FAULTS
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 ROLES = sorted(
@@ -30,10 +30,10 @@ NO_FAULTS = "let plantedFaults: [String] = []"
 
 def sources():
     """Returns the contents of the copy, by their paths in it."""
-    files = source_copy.planted(FAULTS)
+    files = source_copy.planted(FAULTS | PAIR_FAULTS)
     files[pathlib.Path("Package.swift")] += MANIFEST_ADDITION.encode()
     assert NO_FAULTS.encode() in files[COMMAND], f"{COMMAND.name} has changed"
-    names = NO_FAULTS.replace("= []", f"= {json.dumps(list(FAULTS))}")
+    names = NO_FAULTS.replace("= []", f"= {json.dumps(list(FAULTS | PAIR_FAULTS))}")
     files[COMMAND] = files[COMMAND].replace(NO_FAULTS.encode(), names.encode())
     return files
 

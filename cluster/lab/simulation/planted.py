@@ -77,3 +77,38 @@ FAULTS = {
         ("RootSender", "let seen =", "if PLANTED { return true }; let seen ="),
     ],
 }
+
+# The scenario `pairs` must find these. A release has had each of them.
+PAIR_FAULTS = {
+    "a report goes to a stranger": [
+        (
+            "StudyAttachment",
+            "event == .otherPerson ? .staysWithPerson",
+            "event == .otherPerson && !PLANTED ? .staysWithPerson",
+        ),
+    ],
+    "a block ends with a correction": [
+        (
+            "SeriesDecisions",
+            "if rows.isEmpty { return [] }",
+            "if rows.isEmpty || PLANTED { return [] }",
+        ),
+    ],
+    "a block is lost in a move": [
+        (
+            "SiteAttachments",
+            "try await readDecisions()",
+            "if !PLANTED { try await readDecisions() }",
+        ),
+    ],
+    "a hold keeps no report": [
+        (
+            "HeldReports",
+            "if leaving.isEmpty { return }",
+            "if leaving.isEmpty || PLANTED { return }",
+        ),
+    ],
+    "a list loses a corrected case": [
+        ("ListCarrier", "if former.isEmpty { return }", "if former.isEmpty || PLANTED { return }"),
+    ],
+}

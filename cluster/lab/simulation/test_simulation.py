@@ -9,7 +9,7 @@ from cluster.lab.sim import planted as protocol_bugs
 
 from . import instrumented
 from .instrumented import run
-from .planted import FAULTS
+from .planted import FAULTS, PAIR_FAULTS
 
 # The simulator ends each seed that makes no progress.
 pytestmark = pytest.mark.timeout(0)
@@ -39,6 +39,11 @@ def test_all_promises_hold(simulator, options, tmp_path):
     assert options.seeds < 50 or all(f"  {name}\n" in counted for name in CHECKS), "a check is idle"
 
 
+def test_no_pair_of_features_breaks_a_rule(simulator, options):
+    _, violations = run(simulator, "pairs", "--seeds", options.seeds, "--keep-going", echoes=True)
+    assert not violations, f"the program is {simulator}"
+
+
 def test_traces_are_equal_beside_busy_loops(simulator):
     # The loops end with this process.
     loop = ["sh", "-c", "while kill -0 $PPID; do :; done"]
@@ -53,11 +58,12 @@ def test_traces_are_equal_beside_busy_loops(simulator):
     print(text.splitlines()[-1])
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", FAULTS | PAIR_FAULTS)
 def test_a_planted_fault_is_found(simulator, fault):
-    _, violations = run(simulator, "--seeds", SEEDS_FOR_A_FAULT, fault=fault)
+    scenario = "pairs" if fault in PAIR_FAULTS else "random"
+    _, violations = run(simulator, scenario, "--seeds", SEEDS_FOR_A_FAULT, fault=fault)
     assert violations, f"no violation in {SEEDS_FOR_A_FAULT} seeds"
     seed = min(violations)
     print(f"seed {seed}: {violations[seed][:200]}")
     assert not violations[seed].startswith("crash")
-    assert not run(simulator, "--from", seed)[1], "the seed also fails without the fault"
+    assert not run(simulator, scenario, "--from", seed)[1], "the seed also fails without the fault"

@@ -19,6 +19,8 @@ final class Cluster: @unchecked Sendable {
     /// Whether the first site has a gateway and a web server.
     var hasDoors = false
     var hasEncoder = false
+    /// Whether owners check pixels, as the review needs. Otherwise all pictures count as synthetic.
+    var checksPixels = false
     var undoDays = 14
     /// The level at which the cluster begins. See ``Upgrade``.
     var level = ClusterLevel.highest
@@ -167,7 +169,9 @@ final class Cluster: @unchecked Sendable {
       node.additions = ["undo_days = \(layout.undoDays)"]
     }
     if let setting = node.plainSealKeySetting { node.additions.append(setting) }
-    if daemon.role == .imageOwner { node.additions.append("synthetic_pictures = true") }
+    if daemon.role == .imageOwner, !layout.checksPixels {
+      node.additions.append("synthetic_pictures = true")
+    }
     if daemon.role == .gateway { node.additions += Doors.gatewaySettings }
     if daemon.role == .web { node.additions += ["public_address = \"\(daemon.address)\""] }
     node.additions += layout.settings[daemon.role] ?? []

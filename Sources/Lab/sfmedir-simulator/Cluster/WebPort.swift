@@ -6,6 +6,7 @@ import HTTP
 final class WebPort: HTTPListener, @unchecked Sendable {
   struct Answer {
     let status: Int
+    let fields: [String: String]
     let body: [UInt8]
   }
 
@@ -65,6 +66,6 @@ final class WebPort: HTTPListener, @unchecked Sendable {
     case .stream(_, let produce):
       do { try await produce { piece in body.withLock { $0 += piece } } } catch { status = 0 }
     }
-    exchange.answer = Answer(status: status, body: body.withLock { $0 })
+    exchange.answer = Answer(status: status, fields: response.fields, body: body.withLock { $0 })
   }
 }

@@ -19,7 +19,7 @@ final class SimulatedProcess: Clock, LoopHost, ReaderHost, @unchecked Sendable {
   private var waitingJobs: [@Sendable () -> Void] = []
 
   /// The date at which each simulation starts, 1 January 2030, in milliseconds since 1970.
-  private static let startMilliseconds: Int64 = 1_893_456_000_000
+  static let startMilliseconds: Int64 = 1_893_456_000_000
 
   init(on host: Host) {
     self.host = host

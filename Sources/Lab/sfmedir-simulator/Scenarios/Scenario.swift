@@ -1,14 +1,15 @@
 import ArgumentParser
 import Messages
 
-/// A named workload for a simulated cluster. All but `random` are fixed stories, in which the seed
-/// chooses the timing.
+/// A named workload for a simulated cluster. All but `random` and `pairs` are fixed stories, in
+/// which the seed chooses the timing.
 struct Scenario: ExpressibleByArgument {
   let name: String
   let play: @Sendable () async -> Void
 
   private static let all: KeyValuePairs<String, @Sendable () async -> Void> = [
     "random": playRandomly,
+    "pairs": Hospital.play,
     "grant-before-loss": KeyStories.aGrantOutlastsTheLossOfTheKeyStore,
     "withdrawal-in-partition": KeyStories.aWithdrawalSucceedsOnlyWhenTheMastersKnowIt,
     "promotion-at-start": KeyStories.aStandbyThatIsStartingIsPromoted,

@@ -193,7 +193,9 @@ struct Administrator {
   }
 
   /// Destroys disks, and follows the runbook `restore`.
-  func restore(keyStore: Bool, masters: Bool) async {
+  ///
+  /// - Parameter before: the time to which the masters return, in milliseconds since 1970.
+  func restore(keyStore: Bool, masters: Bool, before: Int64? = nil) async {
     for daemon in (keyStore ? [cluster.primary] : []) + (masters ? cluster.voters : []) {
       daemon.stop()
       daemon.host.replaceDisk()
@@ -209,7 +211,7 @@ struct Administrator {
     }
     guard masters else { return }
     for voter in cluster.voters { await cluster.install(voter) }
-    await restore("--master", on: cluster.voters[0])
+    await restore((before.map { "--before \($0) " } ?? "") + "--master", on: cluster.voters[0])
     for voter in cluster.voters.dropFirst() { await cluster.initializeLog(of: voter, joins: true) }
     await start(cluster.voters)
   }
