@@ -553,11 +553,11 @@ package.targets += layer(
     "SegmentStore"], swiftSettings: fast),
   .target(name: "CSimulation", cSettings: optimized),
   .executableTarget(name: "sfmedir-simulator", dependencies: ["Base", "CSQLite", "CSimulation",
-    "CSystem", "ClusterClient", "CommandLineTool", "DaemonSupport", "DeepHash", "Dicom",
+    "CSystem", "Cases", "ClusterClient", "CommandLineTool", "DaemonSupport", "DeepHash", "Dicom",
     "DicomNetwork", "Enrollment", "Gateway", "HTTP", "ImageEncoder", "ImageOwner", "ImageUser",
-    "Installation", "KeyControl", "MasterCloud", "MasterState", "Messages", "PictureReading",
-    "RPC", "Similarity", "Simulator", "SiteMessages", "SlaveCloud", "Terminal", "Transport",
-    "WebServer", argumentParser, logging], linkerSettings: [.unsafeFlags(simulatedCalls.flatMap {
+    "Installation", "KeyControl", "MasterCloud", "MasterState", "Messages", "PictureReading", "RPC",
+    "Similarity", "Simulator", "SiteMessages", "SlaveCloud", "Terminal", "Transport", "WebServer",
+    argumentParser, logging], linkerSettings: [.unsafeFlags(simulatedCalls.flatMap {
     ["-Xlinker", "--wrap=\($0)"] })]),
   .executableTarget(name: "sfmedir-lab", dependencies: ["Base", "Benchmarks", "ModelStudies",
     "Simulator", argumentParser]),
