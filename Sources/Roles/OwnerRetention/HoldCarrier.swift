@@ -1,3 +1,4 @@
+import Base
 import Cases
 import ImagePipeline
 import Messages

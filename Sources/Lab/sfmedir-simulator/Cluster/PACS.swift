@@ -47,7 +47,7 @@ final class PACS: ListenerOwner, @unchecked Sendable {
       Task(executorPreference: loop) {
         let peer = Association(socket.plainTransport(on: loop), timeout: Self.timeout)
         defer { peer.abort() }
-        try? await serve(peer, on: loop)
+        try? await self.serve(peer, on: loop)
       }
     }
   }
