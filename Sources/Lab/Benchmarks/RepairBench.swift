@@ -259,7 +259,12 @@ struct RepairBench: Sendable {
   /// Fetches the bytes of a stored file through the user's daemon.
   static func original(of id: FileID, over user: Site) async throws -> [UInt8] {
     let (call, header) = try await user.file(GetFileRequest(fileID: id.bytes))
-    return try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 30)
+    var bytes: [UInt8] = []
+    while bytes.count < header.fileBytes {
+      bytes += try await call.piece(of: header.fileBytes - UInt64(bytes.count))
+    }
+    try await call.finish()
+    return bytes
   }
 
   private func query(
