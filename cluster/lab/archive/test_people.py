@@ -230,3 +230,23 @@ def test_python_decides_and_hides_withheld_patients_and_refuses_other_roles(lab)
             with pytest.raises(sfmedir.Error) as refusal:
                 call(*names)
             assert refusal.value.status == 403
+
+
+def test_python_shows_a_study_in_doubt_and_decides_it(lab):
+    sites = Sites(lab)
+    _, misfiled, _ = store(sites, study("1001", ANNA), study("1001", ANNA), study("2002", BERND))
+    sites.cluster.command("label", misfiled["study_id"], "diagnosis=glioma")
+    db = sites.python
+    db.patients.move(misfiled["study_id"], to="2002")
+    (doubt,) = db.patients.studies_in_doubt().itertuples()
+    assert (doubt.study_id, doubt.reason) == (misfiled["study_id"], "statements")
+    assert "glioma" in doubt.waiting[0]
+    assert list(db.cases(patient="2002").in_doubt.dropna()) == [doubt.text]
+    with pytest.raises(sfmedir.Error, match="accept or reject"):
+        db.patients.decide(doubt.study_id, answer="confirm")
+
+    decision = db.patients.decide(doubt.study_id, answer="accept")
+    assert db.patients.studies_in_doubt().empty
+    assert list(db.cases(patient="2002").diagnosis.dropna()) == ["glioma"]
+    assert db.undo(decision).staying == 0
+    assert len(db.patients.studies_in_doubt()) == 1

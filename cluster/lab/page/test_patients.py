@@ -63,3 +63,28 @@ def test_staff_decide_doubts_by_keyboard_and_move_a_study(new_hospital):
     press(page, "Move")
     expect(page.locator("h1")).to_have_text("Albers, Anna")
     assert list(hospital.db.patients.show("4711").birth_date) == ["19580714"] * 3
+
+
+def test_a_study_in_doubt_has_a_banner_until_staff_decide(new_hospital):
+    hospital = new_hospital("--masters", 1)
+    for number, (id, name, born, sex) in enumerate([PEOPLE[0], PEOPLE[0], PEOPLE[2]], 1):
+        traits = {"PatientID": id, "PatientName": name, "PatientBirthDate": born, "PatientSex": sex}
+        hospital.cluster.command(
+            "upload", write_ct(hospital.folder / f"{number}.dcm", number, 0, **traits)
+        )
+    study = hospital.db.patients.show("4711").study_id[0]
+    hospital.cluster.command("label", study, "report=A lesion of 5 mm.")
+    hospital.db.patients.move(study, to="5020")
+
+    page = hospital.page()
+    expect(page.locator("#doubt-count")).to_have_text("1")
+    page.evaluate(f"location.hash = 'study/{study}'")
+    expect(page.locator(".in-doubt")).to_contain_text("about another patient")
+    page.screenshot(path=hospital.options.out / "patients-banner.png")
+    page.locator(".in-doubt").get_by_role("link", name="Decide").click()
+    card = page.locator(".doubt")
+    expect(card).to_contain_text("A lesion of 5 mm.")
+    expect(card).to_be_focused()
+    page.screenshot(path=hospital.options.out / "patients-study-in-doubt.png")
+    page.keyboard.press("r")
+    expect(page.locator("main")).to_contain_text("No decision waits")
