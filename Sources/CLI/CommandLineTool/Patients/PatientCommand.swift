@@ -9,7 +9,7 @@ import Terminal
 struct PatientCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "patient",
-    abstract: "Show, merge and split patients; move studies; decide doubts.",
+    abstract: "Say who is who: merge, split, move, decide doubts.",
     subcommands: [
       PatientShowCommand.self, PatientMergeCommand.self, PatientSplitCommand.self,
       PatientMoveCommand.self, PatientDecideCommand.self,

@@ -1421,7 +1421,7 @@ components:
         report: {type: string, description: Not in results and lists.}
         doubts: &study_doubts
           type: array
-          description: Why the study is in doubt. A case has this key only then.
+          description: Why the study is in doubt. The key is absent otherwise.
           items: {type: object, required: [reason, text], properties: {reason: *study_doubt_reason, text: {type: string}}}
         priors:
           type: array

@@ -44,13 +44,15 @@ extension PatientStudy {
   package var shownDate: String { hyphenated(date) }
 
   package var json: JSONObject {
-    [
+    var json: JSONObject = [
       "study_id": .string(studyID.hex), "date": .string(shownDate),
       "description": .string(description), "accession": .string(accession),
       "modalities": JSONValue(modalities), "series": JSONValue(counts?.series ?? 0),
       "files": JSONValue(counts?.files ?? 0), "stated": .object((stated ?? PatientAlias()).json),
-      "hold_ids": JSONValue(holdIDs.map(\.hex)), "doubts": doubts.json,
+      "hold_ids": JSONValue(holdIDs.map(\.hex)),
     ]
+    if !doubts.isEmpty { json["doubts"] = doubts.json }
+    return json
   }
 }
 
