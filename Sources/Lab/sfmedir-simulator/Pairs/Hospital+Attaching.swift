@@ -18,10 +18,10 @@ extension Hospital {
       await sfmedir.expect("admin hold \(id) --reason claim")
       study.isHeld = true
     case .block:
-      await sfmedir.insist("admin review \(file) --block")
+      guard await review(study, "\(file) --block") else { return }
       study.isBlocked = true
     case .box:
-      await sfmedir.insist("admin review \(file) --add-box \(Truth.box)")
+      guard await review(study, "\(file) --add-box \(Truth.box)") else { return }
       study.isBoxed = true
     case .release:
       // The release of a blocked picture would be a person's decision against the block.
@@ -47,6 +47,13 @@ extension Hospital {
     case .doubt, .features, .pixelFindings, .pseudonymisedForm: break
     }
     truth.studies[number] = study
+  }
+
+  /// Makes a decision of the review, and returns whether it is in force. The review does not open
+  /// the pictures of a withheld patient.
+  private func review(_ study: Truth.Study, _ words: String) async -> Bool {
+    let mayFail = truth.mayWithhold(study)
+    return await sfmedir.insist("admin review \(words)") { $0.isSuccess || mayFail }.isSuccess
   }
 
   private func object(_ person: Int) async {
@@ -92,9 +99,7 @@ extension Hospital {
   private func freeze() async {
     guard truth.sets.count < 2 else { return }
     let name = "set-\(fresh())"
-    guard await sfmedir("dataset freeze \(name) --modality CT --pseudonymised").isSuccess else {
-      return
-    }
+    guard await sfmedir("admin dataset freeze \(name) --pseudonymised").isSuccess else { return }
     truth.sets.append(name)
     let sight = await fetch(set: name)
     for study in truth.studies where sight.has(study.body) {

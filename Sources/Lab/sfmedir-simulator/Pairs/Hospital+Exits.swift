@@ -102,7 +102,7 @@ extension Hospital {
   }
 
   func fetch(set name: String) async -> Sight {
-    let files = await written(by: researcher) { "dataset get \(name) -o \($0)" }.files
+    let files = await written(by: researcher) { "admin dataset get \(name) -o \($0)" }.files
     return Sight(exit: .set, files: files.map(\.bytes), set: name)
   }
 
