@@ -28,8 +28,17 @@ import Testing
     #expect(try await remove(2) { _ in [done, TargetOutcome()] } == .success)
     #expect(try await remove(3) { _ in [unknown, done, unknown] } == .someFailed)
     #expect(try await remove(1) { _ in [unknown] } == .notFound)
-    #expect(
-      try await remove(1) { _ in [TargetOutcome(changed: true, remark: "a part")] } == .someFailed)
+  }
+
+  /// The only remark of a removal names the data sets that keep its files.
+  @Test func aRemarkFailsARestorationButNoRemoval() async throws {
+    let outcome = TargetOutcome(changed: true, remark: "a remark")
+    #expect(try await remove(1) { _ in [outcome] } == .success)
+    let target = Targets.Named(text: "0", target: SubjectTarget(name: .uid("0")))
+    let status = try await ChangeBatch.restore.run(
+      [target], as: CommandID(marking: sha256([])), Output(json: false)
+    ) { _ in [outcome] }
+    #expect(status == .someFailed)
   }
 
   /// Otherwise each call would wait half a minute for a leader.
