@@ -226,7 +226,7 @@ package.targets += layer(
     "SiteMessages"]),
   .target(name: "CSheet", exclude: ["sheet.css", "sheet.js"]),
   .target(name: "SiteClient", dependencies: ["Base", "CArchive", "CSheet", "Cases", "Dicom",
-    "DicomWeb", "Enrollment", "Messages", "RPC", "SiteMessages"]),
+    "DicomWeb", "Enrollment", "Messages", "RPC", "SiteMessages", logging]),
   .target(name: "ImagePipeline", dependencies: ["Base", "BoundedCache", "Cases", "DeepHash",
     "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "Imaging", "Inference", "Keys",
     "Messages", "PictureReading", "RPC", "Similarity", "SiteMessages", "SiteRules", logging]),

@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Logging
 import Messages
 import RPC
 import SiteMessages
@@ -92,13 +93,13 @@ package struct LabelImport: Sendable {
     -> [TargetOutcome]
   {
     try await transaction.take(.begin)
-    let renewing = Task { [transaction] in
-      while (try? await Runtime.clock.sleep(for: Self.renewalPause)) != nil, !Task.isCancelled {
-        // The next change fails if the owner has ended the import.
-        try? await transaction.take(.renew)
-      }
+    let workers = Workers(logger: Logger(label: "import") { _ in SwiftLogNoOpLogHandler() })
+    let pause = Self.renewalPause
+    workers.start(Worker("renew an import", every: pause, after: pause)) { [transaction] in
+      // The next change fails if the owner has ended the import.
+      try? await transaction.take(.renew)
+      return .idle
     }
-    defer { renewing.cancel() }
     do {
       let outcomes = try await transaction.labeller.send(steps, of: rows, .change) {
         try await progress(.changing, $0, $1)
@@ -106,8 +107,10 @@ package struct LabelImport: Sendable {
       // Rows of different calls can exceed a limit together, and others may have changed a case.
       if let error = refusal(in: outcomes, of: steps) { throw error }
       try await transaction.take(.finish)
+      await workers.stop()
       return outcomes
     } catch {
+      await workers.stop()
       // The undo must run although the caller may be cancelled.
       let undoing = Task { [transaction] in try? await transaction.abandon() }
       throw Interruption(cause: error, isUndone: await undoing.value)
