@@ -96,8 +96,8 @@ import UserTestSupport
 
     let researcher = try commandLine(.researcher)
     #expect(try await researcher.list(ListSeriesRequest()).series.isEmpty)
-    let counted = try await Export(ids, pseudonymised: true, at: researcher)
-    #expect(counted.notPseudonymised.map(\.reason) == [reason])
+    let counted = try await Export(.filter(SeriesFilter()), pseudonymised: true, at: researcher)
+    #expect(counted.notPseudonymised.filter { $0.reason == reason }.map(\.files) == [3])
     await fixture.stop()
   }
 

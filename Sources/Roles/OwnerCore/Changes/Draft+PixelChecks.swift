@@ -11,7 +11,9 @@ extension Draft {
     let missing = series.map(RowName.check).filter {
       before($0).version == 0 && !typedNames.contains($0.id)
     }
-    try await load([], .samples, typed: missing.map(\.id))
+    // A commit that shares a series depends on its study's doubts. This saves it a lookup.
+    let studies = missing.isEmpty ? [] : series.compactMap { lineage(of: $0)?.study }
+    try await load([], .samples, typed: (missing + studies.map(RowName.doubts)).map(\.id))
     let pages = series.flatMap {
       before(.check($0)).value(SeriesCheck.self)?.pageNames(of: $0) ?? []
     }
