@@ -56,9 +56,23 @@ import Testing
     #expect(try await sample.refusal(of: row) == .rowChanged)
   }
 
-  @Test func theObjectionOfTheCorrectedPatientCoversTheFormerCopy() async throws {
+  @Test func noSetGivesOutTheFormerCopyOfAnotherPersonsInstance() async throws {
     try await sample.commit(row)
     var corrected = SampleObject(2)
+    corrected.record.files[0].instanceToken = object.instance
+    corrected.commit.rows.append(object.removal)
+    try await sample.store(corrected)
+    #expect(try await !givesRemovedCopy())
+    try await sample.commit(corrected.removal)
+    #expect(try await !givesRemovedCopy())
+  }
+
+  @Test func theObjectionOfTheCorrectedPatientCoversTheFormerCopy() async throws {
+    try await sample.commit(row)
+    // The person stays, and gets another Patient ID.
+    var corrected = SampleObject(2)
+    let study = RowFacts(parent: object.patient, consents: [corrected.consent])
+    corrected.commit.rows[2] = SealedRow(.study, corrected.study, study)
     corrected.record.files[0].instanceToken = object.instance
     corrected.commit.rows.append(object.removal)
     try await sample.store(corrected)

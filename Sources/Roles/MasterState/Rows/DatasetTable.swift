@@ -59,9 +59,14 @@ package struct DatasetTable: StateTable {
       let entry = try objectTable.entry(copy.objectID), try keptFiles(in: entry.series).contains(id)
     else { return nil }
     let others = try fileTable.copies(named: copy.file.instanceToken, at: site)
+    // The copy that was visible last says whose the instance is.
+    let latest =
+      others.first(where: \.file.isVisible)
+      ?? others.reversed().max { $0.file.removedAtMilliseconds < $1.file.removedAtMilliseconds }
     for other in others {
       guard let place = try objectTable.entry(other.objectID) else { continue }
-      if place.isWithheld || other.file.isVisible && place.patient != entry.patient { return nil }
+      let isRefiled = other.objectID == latest?.objectID && place.patient != entry.patient
+      if place.isWithheld || isRefiled { return nil }
     }
     return (copy.file, entry)
   }
