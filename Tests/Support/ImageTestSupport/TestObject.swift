@@ -41,9 +41,9 @@ public struct TestObject: Sendable {
       let file = try IncomingFile(bytes: bytes, path: name, labels: labels)
       // A few files are described in this process, which saves the start of a reader.
       let job = files.count <= 8 ? ReadJob(.indexed, model: model) : file.job(with: model)
+      let reading = try PictureReader.read(bytes, job.keyed(by: naming.pixelDigestKey))
       return try PreparedFile(
-        file, PictureReader.read(bytes, job), naming: naming, pseudonymises: pseudonymises,
-        isSynthetic: isSynthetic)
+        file, reading, naming: naming, pseudonymises: pseudonymises, isSynthetic: isSynthetic)
     }
     for index in prepared.indices { try change(&prepared[index]) }
     let sealed = try await ObjectSealer(site: site, model: model, keys: keys)

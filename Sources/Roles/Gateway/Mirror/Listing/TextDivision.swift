@@ -125,8 +125,10 @@ struct TextDivision {
     let both: Set<Character> = ["_", "%"]
     var wild: Set<Character> = []
     for character in both.intersection(alphabet).sorted() {
-      let answer = try await ask((findsInfixes ? "*" : "") + "\(character)*")
-      if answer.sample.contains(where: { !key.value(of: $0).contains(character) }) {
+      // Each value may have one such character, but hardly two in a row.
+      let pair = String(repeating: character, count: 2)
+      let answer = try await ask((findsInfixes ? "*" : "") + pair + "*")
+      if answer.sample.contains(where: { !key.value(of: $0).contains(pair) }) {
         wild.insert(character)
       } else if character == "%", answer.count == 0, !answer.isLate, mayBeCut(answer) {
         // The PACS refuses long lists, and no real value makes this one long.
