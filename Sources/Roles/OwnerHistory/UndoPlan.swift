@@ -130,6 +130,7 @@ struct UndoPlan {
       }
     }
     for step in histories.flatMap(selected) where !step.isDamaged {
+      if let command = step.after.command { draft.undone.insert(command) }
       let name = step.after.name
       guard step.after.version == 1 else { continue }
       if name.kind == .object { uploads[name] = step }

@@ -237,7 +237,7 @@ package struct OwnerFixture: Sendable {
   package func history(_ selection: ChangeSelection = ChangeSelection()) async throws
     -> [HistoryEntry]
   {
-    try await client.replies(ImageOwnerMethods.history, selection).flatMap(\.entries)
+    try await client.replies(ImageOwnerMethods.history, selection, options).flatMap(\.entries)
   }
 
   package func pages(_ first: ListEntriesRequest) async throws -> [[FileEntry]] {

@@ -46,6 +46,8 @@ package final class Draft {
   var passages = PassageWork()
   private var countedTokens: Set<[UInt8]> = []
   package var erased = DraftTombstones()
+  /// The commands that the draft takes back.
+  package var undone: Set<CommandID> = []
 
   package init(at owner: Owner, _ context: CallContext) throws {
     self.owner = owner

@@ -31,12 +31,15 @@ struct LabelPast {
     return all.last { $0.writtenAt <= written.writtenAt } ?? all.first
   }
 
-  /// Returns the version since which a row of labels has had a statement without a break.
+  /// Returns the version with which a row of labels has got a statement for the last time.
   func origin(of statement: [Label], in name: RowName) -> PlainRow? {
     var origin: PlainRow?
     for row in versions(of: name).reversed() {
-      guard row.content.labels.has(statement: statement) else { break }
-      origin = row
+      if row.content.labels.has(statement: statement) {
+        origin = row
+      } else if origin != nil {
+        break
+      }
     }
     return origin
   }

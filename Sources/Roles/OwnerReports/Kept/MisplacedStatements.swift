@@ -53,7 +53,8 @@ struct MisplacedStatements {
 
   /// Makes sure that kept statements are either labels of their own patient's study, or in their
   /// row and no labels.
-  private func review(_ kept: KeptRow, isDeleted: Bool) async throws {
+  private func review(_ row: KeptRow, isDeleted: Bool) async throws {
+    var kept = row
     guard let study = kept.study else { return }
     try await draft.load([study.bytes], .objects)
     let objects = draft.found.objects(of: kept.anchor)
@@ -62,12 +63,16 @@ struct MisplacedStatements {
       draft[object.row].facts.removed.count < object.record.fileCount
         && draft.lineage(of: object.lineage.series)?.study == study
     }
-    if isDeleted, !hasFiles { return }
+    if isDeleted {
+      if !hasFiles { return }
+      kept.value.labels = try await labelsNotUndone(of: kept.value, in: study)
+      if kept.value.labels.isEmpty { return }
+    }
     if try await ledger.isOwn(kept.value, of: study) {
       if isDeleted { try await ledger.restore(kept.value, to: study) }
       return
     }
-    if isDeleted { draft[kept.name] = draft.before(kept.name) }
+    if isDeleted { draft.write(kept) }
     guard let holder = try await ledger.presentHolder(of: kept.value, in: study) else { return }
     var labels = kept.value.labels
     if KeptRow(draft.before(kept.name))?.value.isApart == true {
@@ -75,6 +80,19 @@ struct MisplacedStatements {
       labels = labels.without(statementsOf: draft.before(holder.row).content.labels)
     }
     ledger.strip(labels, from: holder)
+  }
+
+  /// Returns the kept statements, without those whose own commands the undo takes back too.
+  private func labelsNotUndone(of value: KeptStatements, in study: StudyID) async throws -> [Label]
+  {
+    guard let holder = value.holder else { return [] }
+    let past = try await LabelPast(under: study.bytes, at: draft)
+    return value.labels.personalStatements.flatMap { statement -> [Label] in
+      guard let command = past.origin(of: statement, in: holder.row)?.command else {
+        return statement
+      }
+      return draft.undone.contains(command) ? [] : statement
+    }
   }
 
   private func gained(by name: RowName) -> [[Label]] {
