@@ -78,9 +78,8 @@ struct PixelChecker: Sendable {
       try await draft.load(all.map(\.bytes), .everything)
       try await draft.loadPixelChecks(of: all)
       let devices = results.compactMap(\.found.device).map(draft.naming.deviceID)
-      try await draft.loadDecisions(of: all, devices: devices)
       let pixels = results.flatMap(\.found.files).compactMap(\.pixelToken)
-      try await draft.loadProtections(of: all, pixels: pixels)
+      try await draft.loadProtections(of: all, pixels: pixels, devices: devices)
       for (series, found) in results {
         let isCorrected = !draft.copies(in: series).allSatisfy(draft.isVisible)
         try await draft.settle(loaded: series) {

@@ -66,9 +66,12 @@ import Testing
     let third = try await store(1, series: 3, [.studyUID: "1.8.3", Self.station: "Three"])
     #expect(third.removedIDs == [second.fileID])
     #expect(try await states(first, second, third) == [.blocked, .blocked, .blocked])
-    #expect(try await !fixture.isShared(third.fileID))
+    let refusal = await refusalOf { try await fixture.move(third.seriesID, to: "research") }
+    #expect(refusal?.reason == .staysAtSite)
     try await fixture.undo(command)
     #expect(try await states(first, second, third) == [.unchanged, .unchanged, .unchanged])
+    // A correction of files that were not shared goes to no collection by itself.
+    try await fixture.move(third.seriesID, to: "research")
     #expect(try await fixture.isShared(third.fileID))
   }
 

@@ -21,17 +21,20 @@ extension Draft {
     }
   }
 
-  /// Loads the kept protections of loaded series, of their instances, and of these pixels.
-  func loadProtections(of series: [SeriesID], pixels: [[UInt8]]) async throws {
+  /// Loads the kept protections of loaded series, of their instances, and of these pixels. The same
+  /// lookup brings the decisions about the series and these devices.
+  func loadProtections(of series: [SeriesID], pixels: [[UInt8]], devices: [[UInt8]]) async throws {
     let instances = series.flatMap(copies(in:)).map { PictureName($0.file, nil).instance }
     let ofPictures = (instances + pixels).map { KeptProtection.token(ofPicture: $0) }
-    try await load(missing: ofPictures + series.map { KeptProtection.token(ofSeries: $0.bytes) })
+    let ofSeries = series.map { KeptProtection.token(ofSeries: $0.bytes) }
+    let decided = (series.map(\.bytes) + devices).map { RowName.decision($0).id }
+    try await load(missing: ofPictures + ofSeries + decided)
   }
 
   /// Loads all that ``decisions(of:_:)`` needs for a loaded series, and its device's decision.
   func loadDecisions(of series: SeriesID, _ checks: CheckedPixels?) async throws {
     let pixels = checks?.files.values.compactMap(\.pixelToken) ?? []
-    try await loadProtections(of: [series], pixels: pixels)
+    try await loadProtections(of: [series], pixels: pixels, devices: [device(in: checks)])
     let lending = protections(of: names(of: copies(in: series), checks))
       .filter { $0.scope == .device }.compactMap { $0.decision?.subject }
     try await loadDecisions(of: [series], devices: [device(in: checks)] + lending)
