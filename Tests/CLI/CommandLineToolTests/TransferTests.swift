@@ -77,7 +77,8 @@ import Testing
     let files = try await command.store(export, &attachments, at: site, Output(json: false))
     #expect(files.problems == [] && files.report.allStored)
     try await pause()
-    #expect(try await command.attach(export, &attachments, to: files.outcomes, at: site) == [])
+    let problems = try await command.attach(export, &attachments, to: files.outcomes, at: site)
+    #expect(problems == [])
   }
 
   private func doubts() async throws -> [StudyDoubtReason] {

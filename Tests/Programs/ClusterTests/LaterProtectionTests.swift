@@ -32,8 +32,9 @@ import Testing
       let copy = try await store(3, [.seriesUID: "1.3.99"])
       try await cluster.require([
         "sfmedir admin review \(ids[0]) --block", "sfmedir admin review \(copy) --block",
-        "sfmedir admin study withhold --patient ID-9", "sfmedir admin web revoke nightly",
-        "sfmedir rm \(ids[3])", "sfmedir admin review \(ids[4]) --add-box 0,0,8,8",
+        "sfmedir admin study withhold --patient ID-9", "sfmedir rm \(ids[3])",
+        "sfmedir admin review \(ids[4]) --add-box 0,0,8,8",
+        "sfmedir admin web revoke service-nightly",
       ])
       try await cluster.down()
       try Runtime.disk.removeTree(cluster.state("mcs-1") + "/state.sqlite")

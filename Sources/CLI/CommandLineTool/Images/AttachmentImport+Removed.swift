@@ -19,11 +19,18 @@ extension AttachmentImport {
 
   private static let filesAtOnce = 200
 
+  /// Returns the owner for a command of its own. The import's undo must not make a removed file
+  /// visible, and no command stores an instance that was removed since its first upload.
+  private func apart() -> Site {
+    owner.with(command: CommandID(marking: Runtime.entropy.bytes(CommandID.byteCount)))
+  }
+
   /// Removes the files that an interrupted import has left visible.
   mutating func removeLeftCopies() async throws {
     let digests = export.removed.map(\.digest)
     let replies = try await owner.storedFiles(withDigests: digests)
-    try await set(zip(digests, replies).filter { $1.existed }.map(\.0), removed: true)
+    let visible = zip(digests, replies).filter { $1.existed }.map(\.0)
+    try await set(visible, removed: true, at: apart())
   }
 
   /// Stores the removed files that the site lacks, with their labels and their cases. The visible
@@ -44,17 +51,18 @@ extension AttachmentImport {
         incompleteSets.formUnion(group.cases.compactMap(\.datasetID))
         continue
       }
-      if try await set(rivals, removed: true) {
-        let stored = try await show(group.files, known: known)
+      if try await set(rivals, removed: true, at: owner) {
+        let site = apart()
+        let stored = try await show(group.files, known: known, at: site)
         let rows = stored.flatMap { labels[.digest($0)] ?? [] }
         failures += try await Labeller(owner).applyExported(rows)
         var failed = group.cases
         if try await awaitCheck(of: stored, for: group) { failed = try await take(group.cases) }
         incompleteSets.formUnion(failed.compactMap(\.datasetID))
         known.formUnion(stored)
-        try await set(stored, removed: true)
+        try await set(stored, removed: true, at: site)
       }
-      try await set(rivals, removed: false)
+      try await set(rivals, removed: false, at: owner)
     }
   }
 
@@ -123,13 +131,13 @@ extension AttachmentImport {
   }
 
   /// Restores the files that the site has, and uploads the others. Returns those that are visible.
-  private mutating func show(_ files: [SiteExport.RemovedFile], known: Set<[UInt8]>) async throws
-    -> [[UInt8]]
+  private mutating func show(_ files: [SiteExport.RemovedFile], known: Set<[UInt8]>, at site: Site)
+    async throws -> [[UInt8]]
   {
     var visible = files.map(\.digest).filter(known.contains)
-    try await set(visible, removed: false)
+    try await set(visible, removed: false, at: site)
     let uploader = Uploader(
-      target: ImageOwnerTarget(owner, collection: "default", bringsBack: true), concurrency: 1,
+      target: ImageOwnerTarget(site, collection: "default", bringsBack: true), concurrency: 1,
       verdict: { _ in .store })
     for outcome in await uploader.run(files.filter { !known.contains($0.digest) }.map(\.item)) {
       if outcome.stored != nil {
@@ -146,9 +154,10 @@ extension AttachmentImport {
 
   /// Removes or restores files. Returns whether that has succeeded for all.
   @discardableResult
-  private mutating func set(_ digests: [[UInt8]], removed: Bool) async throws -> Bool {
+  private mutating func set(_ digests: [[UInt8]], removed: Bool, at site: Site) async throws -> Bool
+  {
     let targets = digests.map { SubjectTarget(name: .fileDigest($0)) }
-    let outcomes = try await owner.remove(targets, restoring: !removed)
+    let outcomes = try await site.remove(targets, restoring: !removed)
     for (digest, outcome) in zip(digests, outcomes) {
       guard let failure = outcome.failure else { continue }
       failures.append(CommandFailure(failure.error, during: "importing a removed file"))
