@@ -532,10 +532,10 @@ package.targets += layer(
 
 /// The linker gives these calls to the simulated machines (docs/design/rpc.md#simulation).
 let simulatedCalls = ["CCryptoBoringSSL_RAND_bytes", "access", "clock_gettime", "geteuid",
-  "pthread_cond_wait", "recv", "send", "stat", "sysconf", "write"] + ["accept", "close", "connect",
-  "connect_result", "epoll_add", "epoll_create", "epoll_modify", "epoll_remove", "epoll_wait",
-  "eventfd_create", "eventfd_drain", "eventfd_signal", "listen", "local_port", "peer_name",
-  "random", "resolve", "shutdown_writing"].map { "sfm_\($0)" }
+  "pthread_cond_wait", "realpath", "recv", "send", "stat", "sysconf", "write"] + ["accept", "close",
+  "connect", "connect_result", "epoll_add", "epoll_create", "epoll_modify", "epoll_remove",
+  "epoll_wait", "eventfd_create", "eventfd_drain", "eventfd_signal", "listen", "local_port",
+  "peer_name", "random", "resolve", "shutdown_writing"].map { "sfm_\($0)" }
 
 // Benchmarks, simulations and tools. No package contains them.
 package.targets += layer(

@@ -168,6 +168,16 @@ public func examineFile(_ path: UnsafePointer<CChar>, _ status: UnsafeMutablePoi
   return 0
 }
 
+/// Replaces realpath(3) in the simulator, whose disks have no links.
+@_cdecl("__wrap_realpath")
+public func resolvePath(_ path: UnsafePointer<CChar>, _ buffer: UnsafeMutablePointer<CChar>?)
+  -> UnsafeMutablePointer<CChar>?
+{
+  guard checkAccess(path, F_OK) == 0 else { return nil }
+  guard let buffer else { return strdup(path) }
+  return strcpy(buffer, path)
+}
+
 /// Replaces geteuid(2) in the simulator, so that simulated programs run as an ordinary user even if
 /// root has started the simulation.
 @_cdecl("__wrap_geteuid")
