@@ -194,6 +194,11 @@ extension [Omission] {
   /// The number of files that are left out.
   package var files: UInt64 { reduce(0) { $0.addingClamped($1.files) } }
 
+  /// Whether only a decision or a correction can admit the files, and no rule about pixels.
+  package var areAboutPeople: Bool {
+    allSatisfy { $0.reason == .inDoubt || $0.reason == .otherPerson }
+  }
+
   /// A line for each of the ten most frequent causes, with the number of its files and their first
   /// ids. A last line counts the files with other causes.
   package var lines: [String] {

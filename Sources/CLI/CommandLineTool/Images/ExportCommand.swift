@@ -246,8 +246,10 @@ struct ExportCommand: ClusterCommand {
       if let failure = Self.failures(ofUnchecked: export).first { throw failure }
       throw CommandFailure(
         .notFound, "all files are left out, because they cannot be pseudonymised",
-        advice: "the review, or an owner's rule with allow_faces or allow_burnt_in_text, can admit "
-          + "some pictures",
+        advice: export.notPseudonymised.areAboutPeople
+          ? "staff must decide the doubts, or have the PACS correct the files"
+          : "the review, or an owner's rule with allow_faces or allow_burnt_in_text, can admit "
+            + "some pictures",
         code: "NOT_FOUND")
     }
   }

@@ -42,7 +42,9 @@ struct ExportRoutes {
       let causes = plan.notPseudonymised.lines.joined(separator: ". ")
       throw Problem(
         409, "All files are left out, because they cannot be pseudonymised. \(causes).",
-        advice: "Your administrator can admit some pictures by a rule.")
+        advice: plan.notPseudonymised.areAboutPeople
+          ? "Staff must decide the doubts, or have the PACS correct the files."
+          : "Your administrator can admit some pictures by a rule.")
     }
     if case .media = download, plan.fileCount == 0 { throw RPCError(.notStored, "") }
     if case .pages(let pages) = download, pages.caseCount == 0 {
