@@ -159,7 +159,7 @@ import Testing
     try await fixture.result("Other.", status: "C", date: "20260202", patient: "300||Cohen^Cleo")
     #expect(try await fixture.waitingTexts(at: study) == ["report: \(text)"])
     let corrected = try await fixture.result("Hepatitis B.", status: "C", date: "20260203")
-    #expect(corrected.status == .changed)
+    #expect(corrected.status == .changed && corrected.changedIDs.map(\.bytes) == [study.studyID])
     #expect(try await fixture.waitingTexts(at: study) == ["report: Hepatitis B."])
     #expect(try await fixture.result("", status: "W", date: "20260204").status == .changed)
     #expect(try await fixture.openDoubts(of: study) == [])

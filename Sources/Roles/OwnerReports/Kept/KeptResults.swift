@@ -72,6 +72,7 @@ struct KeptResults {
     kept.value.labels = labels
     draft.write(kept)
     outcome.changed = true
+    outcome.holderIDs.append(row.anchor.bytes)
     outcome.isWaiting = false
     outcome.remark =
       "it has changed the result that is kept for this patient, because the study"
