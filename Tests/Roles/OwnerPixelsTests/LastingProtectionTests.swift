@@ -123,6 +123,8 @@ import Testing
     let second = try await store(1, series: 2)
     let command = try await fixture.decide(
       ReviewChange(scope: scope, id: second.fileID, resets: true))
+    let history = try await fixture.site.review.history(limit: 9)
+    #expect(history.contains { $0.change.hasSuffix("other copies no longer hold") })
     let third = try await store(1, series: 3)
     #expect(try await states(second, third) == [.unchanged, .unchanged])
     try await fixture.undo(command)

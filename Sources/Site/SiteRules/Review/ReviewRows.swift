@@ -82,7 +82,6 @@ extension ReviewDecision: TypedValue {
       let count = boxes.count { !others.contains($0) }
       if count > 0 { parts.append("\(verb) \(count == 1 ? "a box" : "\(count) boxes")") }
     }
-    if parts.isEmpty, old.subject != new.subject { parts = ["decided for the present copy"] }
     if parts.isEmpty, old.seenUntilMilliseconds != new.seenUntilMilliseconds {
       parts = ["decided for the present files"]
     }
@@ -90,6 +89,7 @@ extension ReviewDecision: TypedValue {
       let ends = new.overruled.contains { !old.overruled.contains($0) }
       parts = ["the decisions about other copies \(ends ? "no longer hold" : "hold again")"]
     }
+    if parts.isEmpty, old.subject != new.subject { parts = ["decided for the present copy"] }
     guard !parts.isEmpty else { return nil }
     return "\(named.subjectText(titled: new.title.isEmpty ? old.title : new.title)): "
       + parts.joined(separator: ", ")
