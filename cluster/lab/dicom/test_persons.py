@@ -83,7 +83,7 @@ def test_a_slip_in_the_column_patient_erases_nobody_else(site, lab):
     [photo] = site.lines("file", "upload", noise_png(lab.folder() / "a.png"), "--label", label)
     his = store(site, scan(**person(AccessionNumber="SLIP-1")))
     (table := lab.folder() / "t.csv").write_text(f"accession,patient\nSLIP-1,{her['PatientID']}\n")
-    site.cluster.command("label", "--import", table, refusal="different case")
+    site.cluster.command("label", "--import", table, refusal="cannot be imported")
     site.cluster.command("label", "SLIP-1", label)
     site.cluster.command("rm", "--erase", "--patient", her["PatientID"], refusal="its label")
     erase(site, hers["patient_id"], gone=[hers, photo])
