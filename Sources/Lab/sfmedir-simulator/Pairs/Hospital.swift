@@ -113,7 +113,8 @@ final class Hospital: @unchecked Sendable {
     return switch event {
     case .correction, .newUIDs: takesFiles
     case .otherPerson: takesFiles && canLeave
-    case .takeBack: takesFiles && study.former != nil && !study.isMoved
+    // A PACS takes back only its own corrections.
+    case .takeBack: takesFiles && study.former != nil && study.isFromPACS && !study.isMoved
     case .refile: earlier == nil && canLeave && study.isFromPACS && !study.isMoved
     case .move: canLeave
     case .split: canLeave && study.person < Truth.names.count
@@ -191,7 +192,7 @@ final class Hospital: @unchecked Sendable {
       version.series = fresh()
       if Random.chance(0.7) { version.study = fresh() }
     }
-    await replace(study, by: version, throughPACS: Random.chance(0.6))
+    await replace(study, by: version, throughPACS: Random.chance(0.75))
   }
 
   private func replace(_ study: Truth.Study, by version: Truth.Version, throughPACS: Bool) async {
