@@ -35,7 +35,7 @@ extension Draft {
 
 extension Owner {
   /// How long a call waits for other imports. It covers the end of an abandoned one.
-  private static let importPatience = Duration.seconds(120)
+  private static let importPatience = Duration.seconds(300)
 
   /// Runs `body`. If it throws ``PendingImports``, waits until those have ended, and runs it again.
   package func afterImports<Value>(_ context: CallContext, _ body: () async throws -> Value)
