@@ -77,6 +77,20 @@ import Testing
       ])
   }
 
+  @Test func anImportIsRenewedWhileACallRuns() async throws {
+    let taken = Locked<[LabelImport.Transaction.Step]>([])
+    let slow = Labeller { changes, _, _ in
+      await eventually { taken.withLock { $0.count } > 2 }
+      return changes.map { _ in TargetOutcome(ids: [series], changed: true) }
+    }
+    let transaction = LabelImport.Transaction(
+      labeller: slow, take: { step in taken.withLock { $0.append(step) } }, abandon: { false },
+      renewalPause: .milliseconds(1))
+    _ = try await LabelImport(rows(1), by: labeller(), in: transaction).run(isPreview: false)
+    let steps = taken.withLock { $0 }
+    #expect(steps.prefix(3) == [.begin, .renew, .renew] && steps.contains(.finish))
+  }
+
   @Test func anImportThatBreaksOffIsTakenBack() async throws {
     let interruption = await #expect(throws: LabelImport.Interruption.self) {
       try await run(rows(1001), by: labeller(failingAfter: 1))

@@ -45,14 +45,13 @@ package struct LabelImport: Sendable {
     let take: @Sendable (Step) async throws -> Void
     /// Takes back the changes, and returns whether none of them is left.
     let abandon: @Sendable () async throws -> Bool
+    /// The time between two renewals. The owner ends an import after 25 s without one.
+    var renewalPause = Duration.seconds(5)
   }
 
   private let rows: [LabelAssignment]
   private let labeller: Labeller
   private let transaction: Transaction
-
-  /// The time between two renewals. The owner ends an import after 25 s without one.
-  private static let renewalPause = Duration.seconds(5)
 
   init(_ rows: [LabelAssignment], by labeller: Labeller, in transaction: Transaction) {
     self.rows = rows
@@ -94,7 +93,7 @@ package struct LabelImport: Sendable {
   {
     try await transaction.take(.begin)
     let workers = Workers(logger: Logger(label: "import") { _ in SwiftLogNoOpLogHandler() })
-    let pause = Self.renewalPause
+    let pause = transaction.renewalPause
     workers.start(Worker("renew an import", every: pause, after: pause)) { [transaction] in
       // The next change fails if the owner has ended the import.
       try? await transaction.take(.renew)
