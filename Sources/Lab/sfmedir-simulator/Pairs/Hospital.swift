@@ -117,7 +117,9 @@ final class Hospital: @unchecked Sendable {
     case .takeBack: takesFiles && study.former != nil && study.isFromPACS && !study.isMoved
     case .refile: earlier == nil && canLeave && study.isFromPACS && !study.isMoved
     case .move: canLeave
-    case .split: canLeave && study.person < Truth.names.count
+    // The split of a moved study makes a second patient with the name and the id in its files, and
+    // an import keeps these for only one of the two (docs/use/undo-and-leave.md#limits).
+    case .split: canLeave && !study.isMoved
     case .merge: study.person < Truth.names.count
     case .removal, .decision, .share, .link: true
     case .restore, .transfer: earlier == nil && spent.insert(event).inserted
