@@ -11,6 +11,7 @@ import SiteRules
 struct PatientActs {
   private let register: PatientRegister
   private let command: CommandID
+  private let aliases: SplitAliases
   private var draft: Draft { register.draft }
 
   private static let patientsAtOnce = 32
@@ -37,7 +38,8 @@ struct PatientActs {
     try await PatientRegister.prepare(targets, at: owner, context)
     let committer = Committer(.identify, id: CommandID(request.command), at: owner, context)
     let reply = try await committer.run { draft in
-      let acts = Self(register: PatientRegister(draft), command: committer.command.id)
+      let acts = Self(
+        register: PatientRegister(draft), command: committer.command.id, aliases: request.aliases)
       return [try await acts.plan(act, targets)]
     }
     context.audit(files: reply.outcomes.flatMap(\.ids))
@@ -148,7 +150,7 @@ struct PatientActs {
         throw RPCError(.severalPatients, "these studies are of the patients \(parents.listed)")
       }
       if named.allSatisfy({ isDecided(.study($0)) }) { return source }
-      guard register.studies(of: source) != named else {
+      guard register.studies(of: source) != named || aliases == .dropped else {
         throw RPCError(.invalidArgument, "these are all studies of the patient \(source.shortID)")
       }
     }
@@ -172,11 +174,11 @@ struct PatientActs {
       }
       if hasLabels { outcome.remark = "the labels of the patient \(source.shortID) stay with it" }
       try await register.forget(studies, of: source)
-      guard target == nil else { continue }
-      let wasNameless = register[source]?.isNameless == true
+      guard target == nil, aliases != .stated else { continue }
+      let takesAll = aliases == .dropped || register[source]?.isNameless == true
       register.edit(source) { $0.separate(from: id) }
       register.edit(id) { $0.separate(from: source) }
-      try await dropAliases(of: source, from: id, studies, takesAll: wasNameless)
+      try await dropAliases(of: source, from: id, studies, takesAll: takesAll)
     }
     if target == nil { try await register.relate(id) }
     try await PatientObjections(register).extend(around: id)

@@ -182,6 +182,46 @@ import Testing
     #expect(second.attachments.filter { $0.datasetID != nil }.map(\.subjects) == [[frozen]])
   }
 
+  /// Describes the patient of each study.
+  private func people(of studies: [StoreReply], at owner: OwnerFixture) async throws -> [String] {
+    var lines: [String] = []
+    for study in studies {
+      let patient = try await owner.patient(study.studyID)
+      let record = patient.record ?? PatientRecord()
+      let counts = "\(patient.studies.count) studies, \(record.doubts.count) doubts"
+      lines.append("\(record.aliases.map(\.id)), \(counts)")
+    }
+    return lines
+  }
+
+  @Test func twoPatientsWithOneAliasBothKeepIt() async throws {
+    var studies: [StoreReply] = []
+    for (number, person) in zip(1..., [Person.anna, .anna, .bernd]) {
+      studies.append(try await store(number, person).reply)
+    }
+    try await old.decide(.move, [studies[1].studyID], into: studies[2].patientID)
+    try await old.decide(.split, [studies[1].studyID])
+    let expected = try await people(of: studies, at: old)
+    #expect(expected[0] == expected[1] && expected[0].contains("100"))
+    let folder = try await export(old, to: "old")
+    for _ in 0..<2 {
+      try await take(folder)
+      #expect(try await people(of: studies, at: new) == expected)
+    }
+  }
+
+  @Test func aPatientWithoutAnAliasGetsNoneFromItsFiles() async throws {
+    let kept = try await store(1, .anna).reply
+    let stranger = try await store(2, .anna).reply
+    try await old.decide(.split, [stranger.studyID])
+    try await old.remove(kept.studyID)
+    let folder = try await export(old, to: "old")
+    for _ in 0..<2 {
+      try await take(folder)
+      #expect(try await people(of: [stranger], at: new) == ["[], 1 studies, 0 doubts"])
+    }
+  }
+
   @Test func aSetThatLacksAFileIsNamed() {
     let one = CarriedCase(datasetID: Self.setID, name: "paper", version: 1)
     let item = Carried(subjects: [[UInt8](repeating: 0xF0, count: 16)], value: .datasetCase(one))

@@ -70,6 +70,8 @@ def test_a_set_outlasts_each_change_and_a_restore_but_no_erasure(lab):
     cluster.command("admin", "keys", "rotate", "image")
     lose_all_but_the_slaves(cluster)
     wait_for("the set", lambda: sites.run("dataset", "show", "belly:1")[0] == 0)
+    # A restore ends all tokens.
+    db = sfmedir.connect(*sites.login())
     with pytest.warns(UserWarning, match="merged since"):
         restored = db.datasets.open("belly", cache=(cache := lab.folder()))
     assert restored.digest == frozen.digest and contents(restored) == before

@@ -297,4 +297,6 @@ def test_a_restore_brings_no_revoked_link_back(lab):
     assert cluster.command("admin", "web", "status")[-1]["links"] is False
     cluster.command("admin", "web", "admit", "--links")
     assert visitor.statuses() == {404}
-    assert Visitor(sites.python.handover.link(study, "Dr. Roth")).statuses() == {200}
+    # The restore has ended all tokens too.
+    db = sfmedir.connect(*sites.login())
+    assert Visitor(db.handover.link(study, "Dr. Roth")).statuses() == {200}

@@ -154,6 +154,10 @@ struct ImportCommand: ClusterCommand {
     }
     var placing = PatientImport(rows, stored: stored, as: owner.command) {
       try await owner.change($0.method, $1, count: 1)[0]
+    } hasAlias: { patient in
+      let request = GetPatientsRequest(selection: .target(SubjectTarget(name: .id(patient))))
+      let reports = try await owner.replies(to: ImageOwnerMethods.getPatients, request)
+      return reports.contains { $0.record?.aliases.allSatisfy(\.isUnconfirmed) == false }
     }
     var failures: [any Error] = []
     do { try await placing.run() } catch { failures.append(error) }

@@ -117,9 +117,7 @@ final class Hospital: @unchecked Sendable {
     case .takeBack: takesFiles && study.former != nil && study.isFromPACS && !study.isMoved
     case .refile: earlier == nil && canLeave && study.isFromPACS && !study.isMoved
     case .move: canLeave
-    // The split of a moved study makes a second patient with the name and the id in its files, and
-    // an import keeps these for only one of the two (docs/use/undo-and-leave.md#limits).
-    case .split: canLeave && !study.isMoved
+    case .split: canLeave && study.person < Truth.names.count
     case .merge: study.person < Truth.names.count
     case .removal, .decision, .share, .link: true
     case .restore, .transfer: earlier == nil && spent.insert(event).inserted

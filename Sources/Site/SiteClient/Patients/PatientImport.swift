@@ -23,6 +23,7 @@ package struct PatientImport {
   private var differences: [PatientTable.Row] = []
   private let command: CommandID
   private let change: Change
+  private let hasAlias: ([UInt8]) async throws -> Bool
   /// What could not be done.
   package private(set) var failures: [RPCError] = []
 
@@ -33,10 +34,12 @@ package struct PatientImport {
   ///   - stored: the owner's answer for each imported file, by its SHA-256.
   ///   - command: the id by which the changes can be undone.
   ///   - change: calls the owner.
+  ///   - hasAlias: asks the owner whether the patient with an id has a confirmed alias.
   package init(
     _ rows: [PatientTable.Row], stored: [[UInt8]: StoreReply], as command: CommandID,
-    change: @escaping Change
+    change: @escaping Change, hasAlias: @escaping ([UInt8]) async throws -> Bool = { _ in false }
   ) {
+    self.hasAlias = hasAlias
     self.command = command
     self.change = change
     differences = rows.filter { $0.relation == .differentPerson }
@@ -55,7 +58,7 @@ package struct PatientImport {
   /// Makes the changes. Throws if the owner does not answer.
   package mutating func run() async throws {
     let all = people.keys.sorted { $0.lexicographicallyPrecedes($1) }
-    // Of two people whose studies state the same, the first one keeps the alias.
+    // People without an alias come last, so that the others keep the patients of their uploads.
     let nameless = Set(people.filter { $0.value.first?.relation == .splitStudy }.keys)
     let order = all.filter { !nameless.contains($0) } + all.filter(nameless.contains)
     var taken: Set<[UInt8]> = []
@@ -76,14 +79,20 @@ package struct PatientImport {
     }
   }
 
-  /// Splits the person's studies off each patient who is another person already.
+  /// Splits the person's studies off each patient who is another person already, or who has an
+  /// alias although the person had none.
   private mutating func separate(_ person: [UInt8], from taken: inout Set<[UInt8]>) async throws {
-    for patient in ownPatients(of: person) where !taken.insert(patient).inserted {
+    let isNameless = people[person]?.first?.relation == .splitStudy
+    for patient in ownPatients(of: person) {
+      var mustLeave = !taken.insert(patient).inserted
+      if !mustLeave, isNameless { mustLeave = try await hasAlias(patient) }
+      guard mustLeave else { continue }
       var studies = people[person] ?? []
       let leaving = studies.indices.filter {
         studies[$0].patient == patient && studies[$0].relation != .movedStudy
       }
-      let holders = try await apply(.split, leaving.map { studies[$0].id })
+      let holders = try await apply(
+        .split, leaving.map { studies[$0].id }, aliases: isNameless ? .dropped : .stated)
       guard let new = holders.first(where: { $0 != patient }) else {
         if !holders.isEmpty {
           failures.append(RPCError(.aborted, "the patient \(patient.hex) was not split"))
@@ -120,14 +129,14 @@ package struct PatientImport {
   private func home(of person: [UInt8]) -> [UInt8]? { ownPatients(of: person).first }
 
   /// Returns the patients who have the studies afterwards, or none after a refusal.
-  private mutating func apply(_ act: PatientAct, _ ids: [[UInt8]], into: [UInt8]? = nil)
-    async throws -> [[UInt8]]
-  {
+  private mutating func apply(
+    _ act: PatientAct, _ ids: [[UInt8]], into: [UInt8]? = nil, aliases: SplitAliases = .unspecified
+  ) async throws -> [[UInt8]] {
     let outcome = try await change(
       act,
       ChangePatientsRequest(
         command: command.bytes, subjects: ids.map { SubjectTarget(name: .id($0)) },
-        into: into.map { SubjectTarget(name: .id($0)) }))
+        into: into.map { SubjectTarget(name: .id($0)) }, aliases: aliases))
     guard let failure = outcome.failure else { return outcome.ids }
     failures.append(failure.error)
     return []
