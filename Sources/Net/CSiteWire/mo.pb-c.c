@@ -5199,7 +5199,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_patients_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__change_patients_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_patients_request__field_descriptors[4] =
 {
   {
     "command",
@@ -5237,17 +5237,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_patients_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "aliases",
+    150,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangePatientsRequest, aliases),
+    &sfmedir__v1__split_aliases__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__change_patients_request__field_indices_by_name[] = {
+  3,   /* field[3] = aliases */
   0,   /* field[0] = command */
   2,   /* field[2] = into */
   1,   /* field[1] = subjects */
 };
-static const ProtobufCIntRange sfmedir__v1__change_patients_request__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__change_patients_request__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 3, 1 },
-  { 0, 3 }
+  { 150, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descriptor =
 {
@@ -5257,10 +5271,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descripto
   "Sfmedir__V1__ChangePatientsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ChangePatientsRequest),
-  3,
+  4,
   sfmedir__v1__change_patients_request__field_descriptors,
   sfmedir__v1__change_patients_request__field_indices_by_name,
-  2,  sfmedir__v1__change_patients_request__number_ranges,
+  3,  sfmedir__v1__change_patients_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__change_patients_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -8984,6 +8998,36 @@ const ProtobufCEnumDescriptor sfmedir__v1__import_state__descriptor =
   sfmedir__v1__import_state__enum_values_by_name,
   1,
   sfmedir__v1__import_state__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__split_aliases__enum_values_by_number[3] =
+{
+  { "SPLIT_ALIASES_UNSPECIFIED", "SFMEDIR__V1__SPLIT_ALIASES__SPLIT_ALIASES_UNSPECIFIED", 0 },
+  { "SPLIT_ALIASES_STATED", "SFMEDIR__V1__SPLIT_ALIASES__SPLIT_ALIASES_STATED", 1 },
+  { "SPLIT_ALIASES_DROPPED", "SFMEDIR__V1__SPLIT_ALIASES__SPLIT_ALIASES_DROPPED", 2 },
+};
+static const ProtobufCIntRange sfmedir__v1__split_aliases__value_ranges[] = {
+{0, 0},{0, 3}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__split_aliases__enum_values_by_name[3] =
+{
+  { "SPLIT_ALIASES_DROPPED", 2 },
+  { "SPLIT_ALIASES_STATED", 1 },
+  { "SPLIT_ALIASES_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__split_aliases__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SplitAliases",
+  "SplitAliases",
+  "Sfmedir__V1__SplitAliases",
+  "sfmedir.v1",
+  3,
+  sfmedir__v1__split_aliases__enum_values_by_number,
+  3,
+  sfmedir__v1__split_aliases__enum_values_by_name,
+  1,
+  sfmedir__v1__split_aliases__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[65] =

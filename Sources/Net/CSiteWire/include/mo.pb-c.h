@@ -151,6 +151,24 @@ typedef enum _Sfmedir__V1__ImportState {
   SFMEDIR__V1__IMPORT_STATE__IMPORT_STATE_UNDONE = 3
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__IMPORT_STATE)
 } Sfmedir__V1__ImportState;
+/*
+ * Which aliases the new patient of a split gets.
+ */
+typedef enum _Sfmedir__V1__SplitAliases {
+  /*
+   * Those that its studies state and the former patient lacks. The two are declared different.
+   */
+  SFMEDIR__V1__SPLIT_ALIASES__SPLIT_ALIASES_UNSPECIFIED = 0,
+  /*
+   * All that its studies state. Nothing is declared.
+   */
+  SFMEDIR__V1__SPLIT_ALIASES__SPLIT_ALIASES_STATED = 1,
+  /*
+   * None. The former patient may lose all its studies.
+   */
+  SFMEDIR__V1__SPLIT_ALIASES__SPLIT_ALIASES_DROPPED = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__SPLIT_ALIASES)
+} Sfmedir__V1__SplitAliases;
 
 /* --- messages --- */
 
@@ -1695,10 +1713,14 @@ struct  Sfmedir__V1__ChangePatientsRequest
   size_t n_subjects;
   Sfmedir__V1__SubjectTarget **subjects;
   Sfmedir__V1__SubjectTarget *into;
+  /*
+   * An import states it, to repeat the patients of another cluster.
+   */
+  Sfmedir__V1__SplitAliases aliases;
 };
 #define SFMEDIR__V1__CHANGE_PATIENTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_patients_request__descriptor) \
-    , {0,NULL}, 0,NULL, NULL }
+    , {0,NULL}, 0,NULL, NULL, SFMEDIR__V1__SPLIT_ALIASES__SPLIT_ALIASES_UNSPECIFIED }
 
 
 /*
@@ -3151,6 +3173,7 @@ void   sfmedir__v1__training_answer__init
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__kept_state__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__import_state__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__split_aliases__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__attribute_values__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__derived_attributes__descriptor;

@@ -1570,18 +1570,30 @@ public struct GetPatientsRequest: WireMessage, Equatable {
   }
 }
 
+public struct SplitAliases: WireEnum {
+  public typealias Wire = Sfmedir__V1__SplitAliases
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = SplitAliases(rawValue: 0)
+  public static let stated = SplitAliases(rawValue: 1)
+  public static let dropped = SplitAliases(rawValue: 2)
+}
+
 public struct ChangePatientsRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
   public var subjects: [SubjectTarget] = []
   public var into: SubjectTarget?
+  public var aliases: SplitAliases = SplitAliases(rawValue: 0)
 
   public init() {}
   public init(
-    command: [UInt8] = [], subjects: [SubjectTarget] = [], into: SubjectTarget? = nil
+    command: [UInt8] = [], subjects: [SubjectTarget] = [], into: SubjectTarget? = nil,
+    aliases: SplitAliases = SplitAliases(rawValue: 0)
   ) {
     self.command = command
     self.subjects = subjects
     self.into = into
+    self.aliases = aliases
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangePatientsRequest>) { sfmedir__v1__change_patients_request__init(c) }
@@ -1589,6 +1601,7 @@ public struct ChangePatientsRequest: WireMessage, Equatable {
     try a.copy(&command, &c.command)
     try a.copy(&subjects, &c.subjects, &c.n_subjects)
     try a.copy(&into, &c.into)
+    try a.copy(&aliases, &c.aliases)
   }
 }
 
