@@ -83,6 +83,15 @@ import Testing
     #expect(try await states(first, second) == [.painted, .painted])
   }
 
+  @Test(arguments: [ReviewScope.file, .series])
+  func aBlockOfAnUncheckedFileReachesItsPixelsUnderOtherUIDs(scope: ReviewScope) async throws {
+    let earlier = try await store(2, series: 2, shade: 1)
+    let unchecked = try await fixture.store(slice(1, [.seriesUID: "1.9.1", Self.station: "One"]))
+    try await fixture.decide(.block, unchecked.fileID, scope: scope)
+    let later = try await store(3, series: 3, shade: 1)
+    #expect(try await states(earlier, later) == [.blocked, .blocked])
+  }
+
   @Test func aCorrectedStationNameBringsTheBoxesOfBothDevices() async throws {
     let first = try await store(1)
     let other = try await store(2, series: 2, [Self.station: "Two"])

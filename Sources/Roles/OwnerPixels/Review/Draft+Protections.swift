@@ -16,17 +16,18 @@ extension Draft {
     let hasDecisions =
       self[.decision(series.bytes)].typedValue != nil
       || !rows(withToken: RowName.decision(series.bytes).id).isEmpty
-    var gone: [PictureName] = []
+    var further: [PictureName] = []
     if hasDecisions { try await addPixels(to: &checks, of: series) }
-    if hasDecisions, checks.check.folding == 0 { gone = try await departures(from: series) }
+    if hasDecisions, checks.check.folding == 0 { further = try await departures(from: series) }
+    if hasDecisions { further += await uncheckedPictures(of: series, checks) }
     let own = rows(withToken: KeptProtection.token(ofSeries: series.bytes))
     let stored = Dictionary(grouping: own.compactMap { $0.value(KeptProtection.self) }) {
       $0.source
     }
     var changed: [KeptProtection] = []
     // The decision about a file outlasts the file.
-    gone += stored.values.joined().filter { $0.scope == .file }.compactMap(\.pictures.first)
-    for (decision, pictures) in coverage(of: series, checks, and: gone) {
+    further += stored.values.joined().filter { $0.scope == .file }.compactMap(\.pictures.first)
+    for (decision, pictures) in coverage(of: series, checks, and: further) {
       let all = KeptProtection.rows(of: decision, in: series, covering: pictures, stored: stored)
       // An undo can bring back a decision that says nothing now, so its rows stay.
       guard let first = all.first,
@@ -53,21 +54,21 @@ extension Draft {
 
   /// Returns what protects in each decision about a series, with the pictures that it covers.
   ///
-  /// - Parameter gone: further pictures of the series, whose files may have expired.
-  private func coverage(of series: SeriesID, _ checks: CheckedPixels, and gone: [PictureName])
+  /// - Parameter further: pictures of the series whose files have no finding, or may have expired.
+  private func coverage(of series: SeriesID, _ checks: CheckedPixels, and further: [PictureName])
     -> [(decision: ReviewDecision, pictures: [PictureName])]
   {
     let pictures = names(of: copies(in: series), checks).sorted {
       $0.instance.lexicographicallyPrecedes($1.instance)
     }
     var all: [(decision: ReviewDecision, pictures: [PictureName])] = []
-    for (instance, copies) in Dictionary(grouping: pictures + gone, by: \.instance) {
+    for (instance, copies) in Dictionary(grouping: pictures + further, by: \.instance) {
       guard let decision = self[.decision(series.bytes + instance)].value(ReviewDecision.self)
       else { continue }
       all.append((decision.forOtherCopy, copies))
     }
     if let decision = self[.decision(series.bytes)].value(ReviewDecision.self) {
-      all.append((decision.forOtherCopy, distinctive(pictures + gone)))
+      all.append((decision.forOtherCopy, distinctive(pictures + further)))
     }
     // A picture under new UIDs names the same device, so devices need no pixels.
     let instances = pictures.map { PictureName(instance: $0.instance) }
@@ -108,6 +109,23 @@ extension Draft {
     try await loadDecisions(of: series, checks)
   }
 
+  /// Names the files that wait for their check, with their pixels. A copy under other UIDs may be
+  /// checked first, as after an import, and must find their decisions then.
+  private func uncheckedPictures(of series: SeriesID, _ checks: CheckedPixels) async
+    -> [PictureName]
+  {
+    let unchecked = copies(in: series).filter { isVisible($0) && checks.finding(of: $0) == nil }
+    if unchecked.isEmpty { return [] }
+    let stored = StoredCopies(self)
+    // A block must not wait for the slaves.
+    try? await stored.open(unchecked)
+    return unchecked.filter { stored.has($0) }.map { copy in
+      var finding = FileFinding()
+      finding.pixels = naming.token(ofPixels: stored.identity(of: copy))
+      return PictureName(copy.file, finding)
+    }
+  }
+
   /// Applies changed protections to the other series that have the same pictures.
   ///
   /// - Parameter samples: the tokens of some pixels of the series.
@@ -118,6 +136,10 @@ extension Draft {
     let instances = Set(changed.flatMap(\.pictures).map(\.instance))
     let borrowers = KeptProtection.token(ofBorrowersFrom: series.bytes)
     var pixels = changed.contains { $0.scope != .device } ? samples : []
+    // A series that waits for its check has no samples yet.
+    let covered = Set(changed.filter { $0.scope == .series }.flatMap(\.pictures).map(\.pixels))
+    let lowest = covered.subtracting([[]]).sorted { $0.lexicographicallyPrecedes($1) }.prefix(4)
+    pixels += lowest.map { SeriesCheck.token(ofPixels: $0) }
     for picture in changed.filter({ $0.scope == .file }).flatMap(\.pictures)
     where !picture.pixels.isEmpty {
       pixels.append(SeriesCheck.token(ofPixels: picture.pixels))
