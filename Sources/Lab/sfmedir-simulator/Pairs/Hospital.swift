@@ -144,7 +144,13 @@ final class Hospital: @unchecked Sendable {
       truth.studies[number].isMoved = true
     case .split:
       guard await sfmedir("patient split \(id) --yes").isSuccess else { return }
-      truth.give(number, to: 100 + fresh(), under: "")
+      // Staff say only whose the study is not. If its file names somebody else, that stands.
+      let stated = study.version
+      if stated.person == study.person {
+        truth.give(number, to: 100 + fresh(), under: "")
+      } else {
+        truth.give(number, to: stated.person, under: stated.patientID)
+      }
       truth.studies[number].isMoved = true
     case .merge: await merge(study.person)
     case .removal:
