@@ -14,7 +14,7 @@ extension PatientRecord {
     // Most files repeat an alias, and names are slow to compare.
     if isRepeated { return .unspecified }
     let stated = PatientTraits(PatientAlias(id: dicom.patientID, of: dicom))
-    // An emergency patient's placeholder names nobody.
+    // An emergency patient's placeholder identifies no person.
     if stated.isUnidentified || stated.id.isEmpty && stated.nameKey.isEmpty { return .unspecified }
     let own = traits
     if own.isEmpty { return isNameless && !stated.id.isEmpty ? .values : .unspecified }

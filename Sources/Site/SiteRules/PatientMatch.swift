@@ -196,7 +196,7 @@ public enum PatientMatch {
       && !namesSibling(old, new)
   }
 
-  /// Whether the first record names nobody, so that the second one may say who that was.
+  /// Whether `old` is an unidentified patient who may be `new`. A record without aliases always is.
   public static func identifies(_ old: PatientRecord, as new: PatientRecord) -> Bool {
     let known = new.traits
     return old.traits.allSatisfy { own in

@@ -39,7 +39,7 @@ extension StudyDoubts: TypedValue {
   /// Ends an open doubt for good, so that the same evidence does not raise it again.
   package mutating func confirm(_ doubt: StudyDoubt) {
     open.removeAll { $0 == doubt }
-    // A later import brings other files, whose protections nobody has waived.
+    // The decision must not cover a later import, which brings other files.
     guard doubt.reason != .unfinishedImport, !decided.contains(doubt) else { return }
     decided = (decided + [doubt]).suffix(Self.maximumCount)
   }

@@ -80,11 +80,11 @@ typedef enum _Sfmedir__V1__StudyDoubtReason {
  */
 typedef enum _Sfmedir__V1__Misnaming {
   /*
-   * They name their patient, or nobody.
+   * The files name their patient, or no person.
    */
   SFMEDIR__V1__MISNAMING__MISNAMING_UNSPECIFIED = 0,
   /*
-   * They have another given name, but the patient's id, birth date and sex, and no twin is known.
+   * The files differ from their patient only in the given name, and no twin is known.
    */
   SFMEDIR__V1__MISNAMING__MISNAMING_NAME = 1,
   /*

@@ -16,7 +16,7 @@ extension [Label] {
     filter { $0.isReport && !$0.isTextOfFile && !$0.value.isEmpty }
   }
 
-  /// Whether the labels say something about a person. What is left of a withdrawal does not.
+  /// Whether the labels say something about a person. The record of a withdrawal says nothing.
   package var statesAnything: Bool {
     contains { label in
       !label.value.isEmpty && [Label.report, Label.diagnosis, Label.words].contains(label.key)
