@@ -5,7 +5,10 @@ MAKEFLAGS += --no-print-directory
 # each module, they take half the time. BUILD_OPTIONS= gives the build of plain 'swift build'.
 BUILD_OPTIONS ?= -debug-info-format none $(addprefix -Xswiftc ,-wmo -num-threads 2 \
   -disable-batch-mode -no-emit-module-separately-wmo -index-ignore-system-modules -use-ld=lld) \
+  $(addprefix -Xswiftc -Xfrontend -Xswiftc ,$(WITHOUT_VERIFIERS)) \
   $(addprefix -Xcxx ,$(PRECOMPILED_HEADERS))
+# These passes look for faults of the compiler, not of the source. Release builds keep them.
+WITHOUT_VERIFIERS = -disable-llvm-verify -disable-sil-ownership-verifier -sil-verify-none
 # Clang keeps the module up to date. With the system's module maps it would make more modules.
 PRECOMPILED_HEADERS = -fmodules -fno-implicit-module-maps -fmodules-cache-path=.build/precompiled \
   -fmodule-map-file=cluster/precompiled/headers.modulemap -include cluster/precompiled/prefix.hpp
