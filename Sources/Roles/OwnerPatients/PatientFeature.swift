@@ -36,11 +36,17 @@ package struct PatientFeature: OwnerFeature {
   }
 
   package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {
-    // The status must not wait for a slow master.
-    guard !status.master.isEmpty, let draft = try? Draft(at: owner, .background(seconds: 2)),
-      let count = try? await DoubtfulStudies(draft: draft).count()
-    else { return }
-    status.studiesInDoubt = UInt64(count)
+    guard !status.master.isEmpty else {
+      status.doubtsProblem = "no master answers"
+      return
+    }
+    do {
+      // The status must not wait for a slow master.
+      let draft = try Draft(at: owner, .background(seconds: 2))
+      status.studiesInDoubt = UInt64(try await DoubtfulStudies(draft: draft).count())
+    } catch {
+      status.doubtsProblem = "\(error)"
+    }
   }
 
   package func purge() async throws {

@@ -64,6 +64,12 @@ import Testing
     #expect(try await !fixture.isShared(study.fileID))
   }
 
+  @Test func theStatusSaysIfItCannotCountTheDoubts() async throws {
+    fixture.master.fail(MasterCloudMethods.lookup, with: [RPCError(.invalidArgument, "broken")])
+    let status = try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty())
+    #expect(status.doubtsProblem != "")
+  }
+
   @Test func aStudyInDoubtCannotBeShared() async throws {
     let study = try await fixture.study(1, of: .anna)
     try await raise(.takenBack, about: study)

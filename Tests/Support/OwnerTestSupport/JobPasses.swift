@@ -46,11 +46,11 @@ extension ImageOwner {
   /// Returns the features' part of the status.
   package func featureStatus() async -> NodeStatusReply {
     var status = NodeStatusReply(master: "mcs-1")
-    // The status does not wait for a slow master, and says so by dropping its name.
+    // The status does not wait for a slow master, and says so.
     await eventually {
-      status.master = "mcs-1"
+      status = NodeStatusReply(master: "mcs-1")
       for feature in features { await feature.describe(in: &status, .background()) }
-      return !status.master.isEmpty
+      return !status.master.isEmpty && status.doubtsProblem.isEmpty
     }
     return status
   }

@@ -18,6 +18,9 @@ extension NodeStatusReply {
   }
 
   private var doubtLines: [String] {
+    guard doubtsProblem.isEmpty else {
+      return ["doubts of \(node): it is unknown whether studies are in doubt: \(doubtsProblem)"]
+    }
     guard studiesInDoubt > 0 else { return [] }
     let count = studiesInDoubt == 1 ? "1 study is" : "\(studiesInDoubt) studies are"
     return ["doubts of \(node): \(count) in doubt; decide with 'sfmedir patient show'"]
@@ -103,8 +106,8 @@ extension NodeStatusReply {
     }
     line["jobs"] = jobsJSON
     pixels?.add(to: &line)
-    if role == Role.imageOwner.rawValue { line["studies_in_doubt"] = JSONValue(studiesInDoubt) }
     if role == Role.imageOwner.rawValue {
+      line["studies_in_doubt"] = doubtsProblem.isEmpty ? JSONValue(studiesInDoubt) : JSONValue.null
       line["heads_with_objectors"] = .array(headsWithObjectors.map { .string($0) })
     }
     if let findings { line["findings"] = .object(findings.cardsJSON) }
