@@ -8,7 +8,7 @@ extension StudyDoubts: TypedValue {
   public static let rowType = RowType(
     20, of: Self.self, effect: .attached, history: .undoable, isRequired: true)
 
-  /// The most open doubts of a study, and the most decided ones.
+  /// The most open doubts of a study with one reason, and the most decided ones.
   package static let maximumCount = 32
 
   /// The token of each row with an open doubt that staff must decide.
@@ -31,9 +31,14 @@ extension StudyDoubts: TypedValue {
   }
 
   /// Opens a doubt, unless it is open or staff have decided it.
+  ///
+  /// Beyond the limit, one doubt with the same reason stands for all further ones. It names no
+  /// patient, so no move or merge ends it.
   package mutating func raise(_ doubt: StudyDoubt) {
     guard !open.contains(doubt), !decided.contains(doubt) else { return }
-    open = (open + [doubt]).suffix(Self.maximumCount)
+    let isFull = open.filter { $0.reason == doubt.reason }.count >= Self.maximumCount
+    let opened = isFull ? StudyDoubt(reason: doubt.reason) : doubt
+    if !open.contains(opened) { open.append(opened) }
   }
 
   /// Ends an open doubt for good, so that the same evidence does not raise it again.

@@ -70,6 +70,15 @@ import Testing
     #expect(status.doubtsProblem != "")
   }
 
+  @Test func noDoubtDisplacesAnother() {
+    let first = StudyDoubt(reason: .statements, otherPatient: [0])
+    let many = (1...UInt8(40)).map { StudyDoubt(reason: .refiled, otherPatient: [$0]) }
+    var doubts = StudyDoubts()
+    for doubt in [first] + many { doubts.raise(doubt) }
+    let named = Array(many.prefix(StudyDoubts.maximumCount))
+    #expect(doubts.open == [first] + named + [StudyDoubt(reason: .refiled)])
+  }
+
   @Test func aStudyInDoubtCannotBeShared() async throws {
     let study = try await fixture.study(1, of: .anna)
     try await raise(.takenBack, about: study)
