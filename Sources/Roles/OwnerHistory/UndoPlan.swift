@@ -181,7 +181,7 @@ struct UndoPlan {
       draft[name] = readable
       report.add(damaged: last)
     }
-    let readable = steps.reversed().filter { !$0.isDamaged }
+    let readable = steps.reversed().filter { !$0.isDamaged }.map(history.withFollowedEntries)
     for step in readable {
       guard let before = step.before else {
         if step.after.content.action != .rewrap { report.add(forgotten: step) }

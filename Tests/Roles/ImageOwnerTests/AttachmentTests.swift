@@ -182,6 +182,17 @@ import Testing
     #expect(try await saved() == [second, redrawn])
   }
 
+  @Test func anEditOfAListIsUndoneAfterAnEntryHasFollowed() async throws {
+    let first = try await fixture.store(slice(1, .anna)).fileID
+    let other = try await fixture.store(slice(2, .anna)).fileID
+    try await save([first])
+    try await save([first, other])
+    let edit = try await fixture.network.site().row(list).command?.bytes ?? []
+    let second = try await fixture.store(slice(1, Person.anna.with([.accession: "B"]))).fileID
+    try await fixture.undo(edit)
+    #expect(try await saved() == [second])
+  }
+
   @Test(arguments: [true, false])
   func aListOfAnEarlierVersionGetsItsCorrectedCasesBack(hasExpired: Bool) async throws {
     let old = try await fixture.store(slice(1, .anna)).fileID

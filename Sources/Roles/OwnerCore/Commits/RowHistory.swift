@@ -46,6 +46,23 @@ package struct RowHistory: Sendable {
     }
   }
 
+  /// Returns a step with the files to which the entries of its list have followed since. An entry
+  /// that follows its instance is the same entry, so it is no obstacle to an undo.
+  package func withFollowedEntries(_ step: Step) -> Step {
+    guard present.kind == .list else { return step }
+    var before = step.before
+    var after = step.after
+    for later in steps
+    where later.after.version > step.after.version && later.after.content.action == .derive {
+      guard let old = later.before?.list, let new = later.after.list else { continue }
+      var heirs: [[UInt8]: [UInt8]] = [:]
+      for (former, heir) in zip(old.entries, new.entries) { heirs[former.fileID] = heir.fileID }
+      before?.follow(heirs)
+      after.follow(heirs)
+    }
+    return Step(before: before, after: after, isDamaged: step.isDamaged)
+  }
+
   /// Reads the histories of the rows with selected steps, and loads their objects into the draft.
   ///
   /// - Parameters:
@@ -239,6 +256,19 @@ extension PlainRow {
 
   fileprivate var list: CaseList? {
     content.value.isEmpty ? nil : try? CaseList(decoding: content.value)
+  }
+
+  /// Gives the entries of a list other files. A list has each file once.
+  fileprivate mutating func follow(_ heirs: [[UInt8]: [UInt8]]) {
+    guard var changed = list else { return }
+    var listed = Set(changed.entries.map(\.fileID))
+    for at in changed.entries.indices {
+      guard let heir = heirs[changed.entries[at].fileID], listed.insert(heir).inserted else {
+        continue
+      }
+      changed.entries[at].fileID = heir
+    }
+    if listed.count > changed.entries.count { content.value = changed.encoded() }
   }
 }
 
