@@ -50,6 +50,21 @@ import Testing
     #expect(try await fixture.heldTexts(of: study.patientID) == ["No fracture."])
   }
 
+  @Test(arguments: [true, false])
+  func aHoldKeepsAReportThatIsReplacedAtTheSameTime(isHoldLate: Bool) async throws {
+    let owner = fixture
+    let id = study.studyID
+    try await owner.label(.id(id), ["report": "No fracture."])
+    let hold: @Sendable () async throws -> Void = { _ = try await owner.hold(.id(id)) }
+    let replace: @Sendable () async throws -> Void = {
+      _ = try await owner.label(.id(id), ["report": "Fracture."])
+    }
+    let slow = isHoldLate ? hold : replace
+    let fast = isHoldLate ? replace : hold
+    try await owner.race(at: MasterCloudMethods.commit, slow, with: fast)
+    #expect(try await owner.heldTexts() == ["No fracture."])
+  }
+
   @Test func herHoldKeepsAWaitingReportThatItsSenderWithdraws() async throws {
     try await fixture.result("No fracture.")
     try await fixture.study(1, of: .bernd)

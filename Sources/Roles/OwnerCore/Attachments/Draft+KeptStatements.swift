@@ -36,6 +36,15 @@ package struct KeptRow {
   package var study: StudyID? { anchor.level == .study ? StudyID(anchor.bytes) : nil }
 }
 
+/// What a draft examines again after its commit, because a hold and the replacement of a report can
+/// commit at the same time.
+package struct HeldReportWork {
+  /// The reports that the draft takes away, and over which it has found no hold.
+  package var unheld: [KeptRow] = []
+  /// The ids and tokens on which the draft places a hold.
+  package var heldNames: Set<[UInt8]> = []
+}
+
 extension Draft {
   /// Returns the rows under these names as they will be after the commit, and loads them.
   ///

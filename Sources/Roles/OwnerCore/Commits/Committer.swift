@@ -30,7 +30,7 @@ package struct Committer: Sendable {
 
   /// A committer that commits even if the caller has given up. Use it for changes that follow from
   /// the stored rows alone, and so cannot undo a later command.
-  var unattended: Committer {
+  package var unattended: Committer {
     var committer = self
     committer.context = context.unattended
     return committer

@@ -43,6 +43,7 @@ package final class Draft {
   /// What the masters have under each surveyed name.
   package private(set) var surveys: [[UInt8]: NameSurvey] = [:]
   package var patients = PatientWork()
+  package var heldReports = HeldReportWork()
   var passages = PassageWork()
   private var countedTokens: Set<[UInt8]> = []
   package var erased = DraftTombstones()

@@ -17,7 +17,28 @@ struct HeldReportRule: CommitRule {
       let tokens = hold.patientIDs.map { draft.naming.consentToken($0).bytes }
       for name in Set(tokens + [hold.subject]) where !name.isEmpty {
         try await reports.keepPast(under: name)
+        draft.heldReports.heldNames.insert(name)
       }
+    }
+  }
+
+  /// Looks again. If a hold and a replacement have missed each other, the later one sees both now.
+  func followUp(_ draft: Draft, storing record: ObjectRecord?, by committer: Committer) async throws
+  {
+    let unheld = exchange(&draft.heldReports.unheld, with: [])
+    let names = exchange(&draft.heldReports.heldNames, with: [])
+    if unheld.isEmpty, names.isEmpty { return }
+    let late = committer.unattended
+    try await late.attempting { (next: Draft) -> Void in
+      let holds = try await next.holds(under: unheld.map(\.anchor.bytes))
+      let held = unheld.filter { holds[$0.anchor.bytes] != nil }
+      if held.isEmpty, names.isEmpty { return }
+      // The gate needs the files to decide about a row of labels that gets a reference.
+      try await next.load(names.union(held.map(\.anchor.bytes)), .samples)
+      let reports = HeldReports(draft: next)
+      try await reports.keep(held)
+      for name in names { try await reports.keepPast(under: name) }
+      if !next.changes.isEmpty { try await late.commit(next) }
     }
   }
 }
@@ -46,6 +67,7 @@ struct HeldReports {
     leaving.removeAll { kept in staying[kept.anchor]?.contains(kept.value.labels[0]) == true }
     if leaving.isEmpty { return }
     let holds = try await draft.holds(under: leaving.map(\.anchor.bytes))
+    draft.heldReports.unheld = leaving.filter { holds[$0.anchor.bytes] == nil }
     // A kept row may need a text that only the lost label has referred to.
     let long = leaving.filter { $0.value.labels[0].isLongReport }.map(\.anchor)
     try await keep(leaving.filter { holds[$0.anchor.bytes] != nil }, alsoReferring: long)
