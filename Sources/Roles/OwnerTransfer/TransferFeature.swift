@@ -16,7 +16,9 @@ package struct TransferFeature: OwnerFeature {
   /// - Parameter importers: those for the attachments that only another feature can write.
   package init(_ owner: Owner, importers: [any AttachmentImporter]) {
     self.owner = owner
-    let own: [any AttachmentImporter] = [DecisionImporter(), DoubtImporter(), DatasetImporter()]
+    let own: [any AttachmentImporter] = [
+      DecisionImporter(), DoubtImporter(), DatasetImporter(), AliasImporter(),
+    ]
     self.importers = own + importers
   }
 

@@ -146,6 +146,15 @@ import Testing
     #expect(try await new.site.review.pictures(of: corrected.fileID).pictures[0].state == .blocked)
   }
 
+  @Test func anAliasThatNoFileStatesMoves() async throws {
+    let former = try await store(1, [.patientID: "OLD"]).reply
+    let present = try await store(2, [.patientID: "NEW"]).reply
+    try await old.decide(.merge, [former.patientID], into: present.patientID)
+    try await old.remove(former.studyID)
+    try await take(export(old, to: "old"))
+    #expect(try await new.patient(present.studyID).record?.patientIDs == ["NEW", "OLD"])
+  }
+
   @Test func anImportEndsNoBlockOfItsOwnSite() async throws {
     let stored = try await store(1).reply
     try await old.pass("pixels")

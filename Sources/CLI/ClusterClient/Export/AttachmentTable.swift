@@ -39,8 +39,12 @@ package struct AttachmentTable {
     "\(removedFolder)/\(file.fileDigest.hex).\(ExportManifest.ending(of: file.format))"
   }
 
-  /// Notes exported files, also removed ones.
+  /// Notes exported files, also removed ones. They must be all that their patients have.
   package mutating func add(_ files: [FileEntry]) {
+    for (alias, file) in PatientTable.unstatedAliases(of: files) {
+      ranks[file.fileID] = [0] + (file.metadata?.fileDigest ?? [])
+      items.append(Carried(subjects: [file.fileID], value: .formerAlias(alias)))
+    }
     for file in files {
       guard let metadata = file.metadata else { continue }
       let isRemoved = file.removedAtMilliseconds > 0

@@ -77,6 +77,31 @@ package struct PatientTable: Sendable {
       .sorted { $0.lexicographicallyPrecedes($1) }
   }
 
+  /// Returns the aliases that no visible file states, each with a file that states its patient.
+  static func unstatedAliases(of files: [FileEntry]) -> [(alias: PatientAlias, file: FileEntry)] {
+    let known = files.filter { $0.removedAtMilliseconds == 0 && $0.patient?.aliases.count ?? 0 > 1 }
+    var found: [(alias: PatientAlias, file: FileEntry)] = []
+    for own in Dictionary(grouping: known, by: \.patientID).values {
+      guard let record = own[0].patient, !record.hasSeveralPeople else { continue }
+      let aliases = record.aliases.filter { !$0.isUnconfirmed }
+      let traits = aliases.map { PatientTraits($0) }
+      var unstated = Set(aliases.indices)
+      var witness: (file: FileEntry, digest: [UInt8])?
+      for file in own {
+        guard let metadata = file.metadata else { continue }
+        let stated = PatientTraits(PatientAlias(statedIn: metadata))
+        let fitting = traits.indices.filter { stated.id == traits[$0].id && stated.fits(traits[$0]) }
+        if fitting.isEmpty { continue }
+        unstated.subtract(fitting)
+        if let witness, witness.digest.lexicographicallyPrecedes(metadata.fileDigest) { continue }
+        witness = (file, metadata.fileDigest)
+      }
+      guard let witness else { continue }
+      for at in unstated.sorted() { found.append((alias: aliases[at], file: witness.file)) }
+    }
+    return found
+  }
+
   private static func relation(_ files: [FileMetadata], _ record: PatientRecord) -> Relation {
     if record.isNameless { return .splitStudy }
     let stated = Set(files.map { PatientTraits(PatientAlias(statedIn: $0)) })
