@@ -4,6 +4,7 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import OwnerCore
+import OwnerPatients
 import OwnerTestSupport
 import RPC
 import SiteMessages
@@ -66,7 +67,8 @@ import Testing
 
   @Test func theStatusSaysIfItCannotCountTheDoubts() async throws {
     fixture.master.fail(MasterCloudMethods.lookup, with: [RPCError(.invalidArgument, "broken")])
-    let status = try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty())
+    var status = NodeStatusReply(master: "mcs-1")
+    await PatientFeature(fixture.owner).describe(in: &status, .background())
     #expect(status.doubtsProblem != "")
   }
 

@@ -90,7 +90,7 @@ package struct PatientTable: Sendable {
       for file in own {
         guard let metadata = file.metadata else { continue }
         let stated = PatientTraits(PatientAlias(statedIn: metadata))
-        let fitting = traits.indices.filter { stated.id == traits[$0].id && stated.fits(traits[$0]) }
+        let fitting = traits.indices.filter { stated.fits(traits[$0]) }
         if fitting.isEmpty { continue }
         unstated.subtract(fitting)
         if let witness, witness.digest.lexicographicallyPrecedes(metadata.fileDigest) { continue }
