@@ -30,7 +30,8 @@ class Dataset(Sequence[Any]):
       picture, and for a stack without a true affine.
     - `label`: the place of the target's value in `classes`, or -1 if the case has none. If any case
       has several values, each label is a float32 vector of zeros and ones; that of a case without
-      a value is all -1, because nothing is known about it. Mask these entries in the loss.
+      a value is all -1, because nothing is known about it. If some diagnoses of a case stay at
+      its site, it has -1 in place of each 0. Mask these entries in the loss.
     - `id`: the id of the series.
 
     No item is skipped. One that is erased or withheld after the set was opened raises
@@ -152,7 +153,7 @@ class Dataset(Sequence[Any]):
     def _label(self, case: Json) -> Any:
         if not self._reader.about["multilabel"]:
             return case["classes"][0] if case["classes"] else -1
-        rest = 0 if case["classes"] else -1
+        rest = 0 if case["classes"] and not case.get("lacks_targets") else -1
         vector = np.full(len(self._reader.about["classes"]), rest, np.float32)
         vector[case["classes"]] = 1
         return vector

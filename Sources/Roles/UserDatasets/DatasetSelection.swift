@@ -216,6 +216,7 @@ struct DatasetSelection: Sendable {
       value.slices &+= max(1, file.metadata?.frames ?? 1)
     }
     value.targets = targets.sorted()
+    value.lacksTargets = series.lacksDiagnoses && set.target == Label.diagnosis && !targets.isEmpty
     let metadata = files[Int(value.central)].metadata ?? FileMetadata()
     value.format = metadata.format
     let plain = [TransferSyntax.explicitLittleEndian, TransferSyntax.implicitLittleEndian]

@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Dicom
+import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
@@ -173,6 +174,20 @@ import UserTestSupport
     let shared = try await freeze { $0.name = "own" }
     #expect(try await read("own", at: researcher).card.presentDigest == shared.digest)
     #expect(try await researcher.datasets().sets.contains { $0.reference == "own:2" })
+    await fixture.stop()
+  }
+
+  @Test func aCaseSaysThatOneOfItsDiagnosesStaysAtTheSite() async throws {
+    let series = try await lineage(0).series
+    try await fixture.site.change(RowName(.labels, series.bytes), .label) { row in
+      row.content.labels = ["S83.2", "Quastenberg sign"].map {
+        Label(key: Label.diagnosis, value: $0)
+      }
+      row.content.shareDiagnoses { $0 == "S83.2" }
+    }
+    try await freeze { $0.pseudonymised = true }
+    let partial = try await read().cases.filter(\.lacksTargets)
+    #expect(partial.map(\.targets) == [["S83.2"]])
     await fixture.stop()
   }
 

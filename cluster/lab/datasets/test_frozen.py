@@ -2,6 +2,7 @@
 
 import io
 import json
+from types import SimpleNamespace
 
 import numpy as np
 import pandas as pd
@@ -261,3 +262,11 @@ def test_a_copy_under_another_patient_stays_in_the_part_of_its_original(lab):
     for original, copy in zip(originals, copies, strict=False):
         assert part[original.SOPInstanceUID] == part[copy.SOPInstanceUID]
     assert data.card.about["joined_persons"] >= 20 and data.cases.split.value_counts().min() >= 12
+
+
+@pytest.mark.short
+def test_a_diagnosis_that_stays_at_the_site_makes_the_other_classes_unknown() -> None:
+    reader = SimpleNamespace(about={"multilabel": True, "classes": ["a", "b"]})
+    data = sfmedir.Dataset(reader, [], None)
+    assert list(data._label({"classes": [1]})) == [0, 1]
+    assert list(data._label({"classes": [1], "lacks_targets": True})) == [-1, 1]

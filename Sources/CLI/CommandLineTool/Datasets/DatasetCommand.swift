@@ -40,7 +40,7 @@ struct DatasetCommand: ClusterCommand {
       moved_persons, crossing_persons, unembedded_cases, warnings. Before it, 'cases' and 'get' \
       have a line {"type":"case"} for each case with number, id, split, person, targets, files, \
       labels, file_labels, painting, classes, slices, format, compressed, modality, device, \
-      site, year.
+      site, year, and lacks_targets if further diagnoses of the case stay at the site.
 
       Exit codes: 0; 1 some files were not fetched; 66 no such set, or no case selected; 77 not \
       permitted.

@@ -28,6 +28,8 @@ package struct SeriesRelease: Sendable {
     /// digests, which only tell whether two are equal.
     package let device: String
     package let institution: String
+    /// Whether the series has a diagnosis that `files` lack.
+    package let lacksDiagnoses: Bool
     fileprivate let number: UInt32
   }
 
@@ -113,6 +115,7 @@ package struct SeriesRelease: Sendable {
     guard central.doubts.isEmpty else { return .failure(.inDoubt) }
     let files: [FileEntry]
     var permits: [[UInt8]: Permit] = [:]
+    var lacksDiagnoses = false
     if isPseudonymised {
       let verdicts = try await view.researchVerdicts(ofSeries: slice.seriesNumber)
       for (entry, verdict) in verdicts {
@@ -124,6 +127,9 @@ package struct SeriesRelease: Sendable {
       guard verdicts.count >= slice.series.files else { return .failure(.refused) }
       let places = verdicts.map { $0.entry.metadata?.filePlace ?? SlicePlace() }
       files = SeriesGeometry(places).order.map { verdicts[$0].entry }
+      let originals = try await view.index.whole.files(files.compactMap { FileID($0.fileID) })
+      let own = Self.diagnoses(of: [central] + originals.compactMap { $0?.entry })
+      lacksDiagnoses = !own.isSubset(of: Self.diagnoses(of: files))
     } else {
       files = try await view.files(ofSeries: slice.seriesNumber)
     }
@@ -133,7 +139,13 @@ package struct SeriesRelease: Sendable {
         id: central.seriesID, central: central.fileID, patient: patient,
         doubted: (central.patient?.doubts ?? []).compactMap { PatientID($0.otherPatient) },
         files: files, permits: permits, device: name(setup?[0], droppingLines: 0),
-        institution: name(setup?[2], droppingLines: 1), number: slice.seriesNumber))
+        institution: name(setup?[2], droppingLines: 1), lacksDiagnoses: lacksDiagnoses,
+        number: slice.seriesNumber))
+  }
+
+  private static func diagnoses(of files: [FileEntry]) -> Set<String> {
+    let labels: [Label] = files.flatMap { $0.metadata?.labels ?? [] }
+    return Set(labels.filter { $0.key == Label.diagnosis && !$0.value.isEmpty }.map(\.value))
   }
 
   private func name(_ setup: String?, droppingLines count: Int) -> String {

@@ -34,6 +34,7 @@ extension DatasetCase {
       "device": .string(device), "site": .string(site), "year": year == 0 ? .null : JSONValue(year),
     ]
     for member in citedJSON.members + rest.members { json.append(new: member.key, member.value) }
+    if lacksTargets { json["lacks_targets"] = .bool(true) }
     return json
   }
 }
