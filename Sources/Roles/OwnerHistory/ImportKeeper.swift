@@ -197,6 +197,13 @@ struct ImportKeeper: Sendable {
     owner.logger.warning(
       "abandoned import undone",
       metadata: ["command": "\(ticket.command.shortID)", "completely": "\(isUndone)"])
+    if isUndone { return nil }
+    // Nobody else tells a person: the client is gone.
+    let detail =
+      "the import of labels \(ticket.command.shortID) was cut off, and could not be taken back in"
+      + " full; import its file again"
+    try await owner.audit?.record(
+      AuditEvent(action: "partial import", detail: detail, isAlarm: true))
     return nil
   }
 }

@@ -64,6 +64,14 @@ import Testing
     #expect(try await value(of: her) == "before")
   }
 
+  @Test func anImportThatCannotBeUndoneRaisesAnAlarm() async throws {
+    let her = try await begin()
+    fixture.master.alter(MasterCloudMethods.readRows) { $0.undoDays = 0 }
+    for _ in 0..<2 { try await fixture.pass(job) }
+    #expect(try await value(of: her) == "imported")
+    #expect(fixture.network.audit.alarms.map(\.action) == ["partial import"])
+  }
+
   @Test func aRenewedImportGoesOnAndAFinishedOneStays() async throws {
     let her = try await begin()
     let jobs = fixture.restarted(with: fixture.owner.models).jobs

@@ -28,6 +28,7 @@ const ADVICE = [
   [/^(lost|distrusted|bad shadows)$/, "Check its disk, and watch the repair.", "images-endangered"],
   [/^mass change|removal/, "Ask who has changed so much. A mistake can be undone.", "wrong-change"],
   [/^patient changed$/, "Check that the files now have the right patient.", "wrong-change"],
+  [/^partial import$/, "Import the file of labels again.", "audit-alarm"],
   [/^study in doubt$/, "Decide whose the study is.", "audit-alarm"],
   [/^refused files$/, "'sfmedir admin pacs status' says why, and what to do.", "daemon-down"],
   [/unreadable|missing/, "Run 'sfmedir check' to learn which files are affected.", "audit-alarm"],
