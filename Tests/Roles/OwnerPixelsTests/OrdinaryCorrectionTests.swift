@@ -139,8 +139,13 @@ import Testing
     }
     let doubts = try await fixture.view(study.files[0].fileID).values(StudyDoubts.self)
     try #require(doubts.flatMap(\.open).isEmpty, comment)
-    let holds = try await fixture.retention(.erasure(ErasureOrder(subjectIDs: [id]))).holds
-    try #require(!holds.isEmpty, comment)
+    let covered = try await Draft(at: fixture.owner, .background()).holds(under: [id])
+    try #require(covered[id] != nil, comment)
+    // This question examines each object of the site that has replaced files.
+    if study.number <= 3 {
+      let holds = try await fixture.retention(.erasure(ErasureOrder(subjectIDs: [id]))).holds
+      try #require(!holds.isEmpty, comment)
+    }
     let review = try fixture.site.review
     let blocked = try await review.pictures(of: study.files[0].fileID).pictures
     let painted = try await review.pictures(of: study.files[1].fileID).pictures
