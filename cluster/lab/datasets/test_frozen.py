@@ -3,6 +3,7 @@
 import io
 import json
 from types import SimpleNamespace
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -266,7 +267,7 @@ def test_a_copy_under_another_patient_stays_in_the_part_of_its_original(lab):
 
 @pytest.mark.short
 def test_a_diagnosis_that_stays_at_the_site_makes_the_other_classes_unknown() -> None:
-    reader = SimpleNamespace(about={"multilabel": True, "classes": ["a", "b"]})
+    reader: Any = SimpleNamespace(about={"multilabel": True, "classes": ["a", "b"]})
     data = sfmedir.Dataset(reader, [], None)
     assert list(data._label({"classes": [1]})) == [0, 1]
     assert list(data._label({"classes": [1], "lacks_targets": True})) == [-1, 1]
