@@ -93,6 +93,10 @@ package struct DicomPainting: Sendable {
     if TransferSyntax.mayBeLossy(object.transferSyntax), set.string(lossy) == nil {
       set.set(lossy, "01")
     }
+    // The exact ratio gives the compressed size, which depends on what is painted out.
+    let ratio = DicomTag(0x0028, 0x2112, .ds)
+    let ratios: [Int] = set.numbers(ratio).map { Int(exactly: $0.rounded()) ?? 1 }
+    if !ratios.isEmpty { set.set(ratio, ratios.map { "\($0)" }.joined(separator: "\\")) }
     set.set(.burnedInAnnotation, "NO")
     let methods = DicomTag(0x0012, 0x0064, .sq)
     let option = DataSet([

@@ -36,6 +36,15 @@ import Testing
     #expect(methods.map { $0.string(.codeValue) } == ["113101"])
   }
 
+  @Test func aCopyDoesNotStateTheCompressedSizeOfItsOriginal() throws {
+    let ratio = DicomTag(0x0028, 0x2112, .ds)
+    var set = try DicomObject(TestDicom().encoded()).dataSet
+    set.set(ratio, "7.63125\\12.0417")
+    let samples = try PictureFile.samples(of: set.file(), frames: [0], keepsYBR: true)
+    let copy = try DicomPainting(set.file()).file(with: samples, filling: [area(0..<1, 0..<1)])
+    #expect(try DicomObject(copy).dataSet.numbers(ratio) == [8, 12])
+  }
+
   @Test func aBoxOfASquaredFrameCoversTheStoredPixels() throws {
     let box = PaintedArea(frame: nil, columns: 3..<4, rows: 3..<5, frameSize: (4, 6))
     let file = try DicomFile(painted(TestDicom(), [box]))

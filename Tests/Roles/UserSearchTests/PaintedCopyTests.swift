@@ -216,6 +216,27 @@ import UserTestSupport
     let listed = try await rita.list(ListSeriesRequest(withFiles: true)).files
     let digested = listed.filter { $0.metadata?.fileDigest.isEmpty == false }
     #expect(listed.count == 2 && digested.map(\.fileID) == [plain.fileIDs[0].bytes])
+    let sized = listed.filter { $0.sealedBytes > 0 || $0.metadata?.fileBytes != 0 }
+    #expect(sized.map(\.fileID) == [plain.fileIDs[0].bytes])
+    let series = try await rita.list(ListSeriesRequest()).series.filter { $0.bytes > 0 }
+    #expect(series.map { $0.central?.fileID } == [plain.fileIDs[0].bytes])
+    await fixture.stop()
+  }
+
+  @Test func aSetWithoutNamesComparesNoPaintedPixels() async throws {
+    let copies = [try await store([slice(1, patient: 1)]), try await store([slice(1, patient: 2)])]
+    let reader = try person(.reader)
+    func joinedPersons(in name: String) async throws -> UInt32 {
+      var plan = DatasetPlan(name: name, shares: [50, 0, 50])
+      plan.pseudonymised = true
+      let set = try await reader.freeze(plan, filter: SeriesFilter(), ids: []).set
+      #expect(set.cases == 2)
+      return set.joinedPersons
+    }
+    for object in copies { try await record(object, [FileFinding()]) }
+    #expect(try await joinedPersons(in: "plain") > 0)
+    try await record(copies[1], [FileFinding(painted: [Self.box])])
+    #expect(try await joinedPersons(in: "painted") == 0)
     await fixture.stop()
   }
 

@@ -154,12 +154,14 @@ package struct SeriesRelease: Sendable {
     return isPseudonymised && !name.isEmpty ? sha256(Array(name.utf8)).hex : name
   }
 
-  /// Returns the descriptors and embeddings of a series.
+  /// Returns the descriptors and embeddings of a series. In the pseudonymised form, only files that
+  /// leave unpainted have any.
   package func pictures(of series: Series) async throws -> [DescriptorSet.Entry] {
-    try await pictures(numbered: series.number)
+    let painted = series.permits.filter { !$0.value.boxes.isEmpty }.keys
+    return try await pictures(numbered: series.number, except: Set(painted))
   }
 
-  /// Returns the descriptors and embeddings of an own series, or none if it is gone or withheld.
+  /// Does the same for an own series, which has none if it is gone or withheld.
   package func pictures(ofSeries id: [UInt8]) async throws -> [DescriptorSet.Entry] {
     try caller.requireFiles(for: "embeddings")
     let condition = try await view.index.narrowed(
@@ -167,13 +169,27 @@ package struct SeriesRelease: Sendable {
     guard let row = try await view.index.series(meeting: condition, limit: 1).first else {
       return []
     }
-    return try await pictures(numbered: row.number)
+    guard isPseudonymised else { return try await pictures(numbered: row.number, except: []) }
+    let verdicts = try await view.researchVerdicts(ofSeries: row.number)
+    if verdicts.isEmpty { return [] }
+    let altered = verdicts.filter { (try? $0.verdict.get())?.boxes.isEmpty != true }
+    return try await pictures(numbered: row.number, except: Set(altered.map(\.entry.fileID)))
   }
 
-  private func pictures(numbered series: UInt32) async throws -> [DescriptorSet.Entry] {
+  private func pictures(numbered series: UInt32, except files: Set<[UInt8]>) async throws
+    -> [DescriptorSet.Entry]
+  {
     var all: [DescriptorSet.Entry] = []
     for object in try await view.index.objects(ofSeries: series) {
-      all += try await view.index.whole.pictures(of: object)
+      var own: [DescriptorSet.Entry] = try await view.index.whole.pictures(of: object)
+      if !files.isEmpty {
+        let known = try await view.index.whole.objects([object])[0]
+        own.removeAll { picture in
+          guard let file = known?.namedFile(UInt32(picture.file)) else { return true }
+          return files.contains(file.entry.fileID)
+        }
+      }
+      all += own
     }
     return all
   }

@@ -31,8 +31,7 @@ package struct CaseFile: Sendable {
   package var metadata: FileMetadata {
     if let painted { return painted }
     var stored = description.metadata
-    // The digest of the unpainted file would confirm a guess of what is painted out.
-    if !permit.boxes.isEmpty { stored.fileDigest = [] }
+    if !permit.boxes.isEmpty { stored.hideStoredBytes() }
     return stored
   }
   package var isPainted: Bool { painted != nil }

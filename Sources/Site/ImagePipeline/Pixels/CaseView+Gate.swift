@@ -71,7 +71,10 @@ extension JoinedRows {
     let plain = check?.unaltered(among: ids, in: seriesCollection, tokens: tokens) ?? []
     let names = Set(plain.map(\.bytes))
     let others = record.files.filter { names.contains($0.fileID) }.map(\.number)
-    return Set(record.files.map(\.number) + record.pictures.map(\.file)).subtracting(others)
+    // A record need not name all files, but its sum of their sizes covers them.
+    let named: [UInt32] = record.files.map(\.number) + record.pictures.map(\.file)
+    let all = tokens.contains(SeriesCheck.noticed) ? Set(0..<record.fileCount) : Set(named)
+    return all.subtracting(others)
   }
 
   /// Whether lists for researchers omit the files, because no pixels of their series can leave. The

@@ -54,7 +54,7 @@ public final class CaseView: Sendable {
     isHeld = ring.opensOnlyPseudonymised && !isLeftOut && joined.holdsPixels(of: summary.common)
     if isLeftOut { summary.common = FileMetadata() }
     let altered = ring.opensOnlyPseudonymised ? joined.altered(in: record, summary.common) : []
-    if !altered.isEmpty { summary.common?.fileDigest = [] }
+    if !altered.isEmpty { summary.common?.hideStoredBytes() }
     self.altered = altered
     self.summary = summary
     self.record = record
@@ -240,6 +240,7 @@ public final class CaseView: Sendable {
     entry.collection = collection
     entry.withheld = isWithheld
     entry.isHeld = isHeld
+    if altered.contains(file.number) { entry.sealedBytes = 0 }
     if !isPseudonymisedView {
       entry.doubts = joined.doubts
       entry.misnaming = joined.misnaming
@@ -269,8 +270,17 @@ public final class CaseView: Sendable {
       entry.problem = "\(error)"
       entry.isUnreadable = error == .objectUnreadable
     }
-    if altered.contains(file.number) { entry.metadata?.fileDigest = [] }
+    if altered.contains(file.number) { entry.metadata?.hideStoredBytes() }
     return entry
+  }
+}
+
+extension FileMetadata {
+  /// Removes the digest and the size of a stored file that leaves painted. Both would confirm a
+  /// guess of what is painted out.
+  package mutating func hideStoredBytes() {
+    fileDigest = []
+    fileBytes = 0
   }
 }
 
