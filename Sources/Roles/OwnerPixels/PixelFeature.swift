@@ -32,7 +32,7 @@ package struct PixelFeature: OwnerFeature {
   package func addJobs(to queue: JobQueue) {
     queue.add(checker.job())
     queue.add(ReviewJob(owner: owner).job())
-    queue.add(FormerChecks(owner: owner).job())
+    queue.add(Backfill.protections.job(at: owner))
   }
 
   package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {

@@ -10,9 +10,10 @@ package struct Backfill: Sendable {
   private let name: String
   private let level: SubjectLevel
   private let mark: [UInt8]
-  /// For a job that only data of format 1 need: the row that says that all subjects are done. New
+  /// For a job that only older formats need: the row that says that all subjects are done. New
   /// subjects then get no mark.
   private let end: PlainRow?
+  private let pending: (@Sendable (Owner) async throws -> [Subject])?
   private let prepare: (@Sendable ([Subject], Owner) async throws -> Void)?
   private let fill: @Sendable (Subject, Draft) async throws -> Void
 
@@ -33,6 +34,23 @@ package struct Backfill: Sendable {
     self.end = end
     self.fill = fill
     self.prepare = prepare
+    pending = nil
+  }
+
+  /// Creates a job for a few series, which it finds itself. It does not wait for other migrations.
+  ///
+  /// - Parameter pending: returns the series that are left. The job ends when there are none.
+  package init(
+    name: String, end: PlainRow, pending: @escaping @Sendable (Owner) async throws -> [Subject],
+    fill: @escaping @Sendable (Subject, Draft) async throws -> Void
+  ) {
+    self.name = name
+    level = .series
+    mark = []
+    self.end = end
+    self.pending = pending
+    self.fill = fill
+    prepare = nil
   }
 
   /// Returns the job for an owner's queue. Its later searches find what another owner has left, and
@@ -44,11 +62,13 @@ package struct Backfill: Sendable {
       completed: { try await writeEnd(at: owner) },
       page: { position -> JobPage<Subject> in
         if position.isEmpty, try await hasEnded(at: owner) { return JobPage([]) }
+        if let pending { return JobPage(try await pending(owner)) }
         let page = try await owner.subjects(of: level, lacking: mark, after: position)
         return JobPage(page.subjects, next: page.next)
       })
     return Job(
-      name, priority: .background, backlog: JobBacklog(settling: .seconds(1)), batchSize: 32,
+      name, priority: pending == nil ? .background : .normal,
+      backlog: JobBacklog(settling: .seconds(1)), batchSize: pending == nil ? 32 : 16,
       search: search
     ) { try await fill($0.items, at: owner) }
   }
@@ -63,6 +83,10 @@ package struct Backfill: Sendable {
 
   private func writeEnd(at owner: Owner) async throws {
     guard let end else { return }
+    if let pending {
+      if try await hasEnded(at: owner) { return }
+      guard try await pending(owner).isEmpty else { return }
+    }
     let committer = Committer(.derive, at: owner, .background())
     try await committer.attempting { draft in
       try await draft.load([], .samples, typed: [end.name.id])
@@ -73,7 +97,7 @@ package struct Backfill: Sendable {
 
   private func fill(_ subjects: [Subject], at owner: Owner) async throws {
     try await prepare?(subjects, owner)
-    let committer = Committer(.derive, at: owner, .background())
+    let committer = Committer(.derive, at: owner, .background(seconds: 600))
     try await committer.attempting { draft in
       try await draft.load(subjects.map(\.bytes), .objects)
       for subject in subjects where !draft.found.objects(of: subject).isEmpty {
