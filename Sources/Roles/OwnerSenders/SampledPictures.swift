@@ -13,7 +13,8 @@ extension Draft {
 
   /// Returns the token of a file's picture, which is empty if equal pixels would prove nothing.
   func pictureToken(of identity: FileIdentity?) -> [UInt8] {
-    naming.token(.pixels, identity?.telltalePixels.map { "sample \($0.hex)" } ?? "")
+    let token = naming.token(ofPixels: identity)
+    return token == FileFinding.commonPixels ? [] : token
   }
 
   /// Returns the sampled pictures of a series whose row is loaded.

@@ -26,6 +26,11 @@ extension SeriesCheck: TypedValue {
     rowType.name(for: Array("pixels ".utf8) + pixels).id
   }
 
+  /// Returns the tokens by which a series with these pixels is found, also under other UIDs.
+  package static func samples(of pixels: [[UInt8]]) -> [[UInt8]] {
+    PictureSamples.sample(of: pixels).prefix(4).map { token(ofPixels: $0) }
+  }
+
   /// The tokens that the row may have as marks.
   package var marks: [[UInt8]] { ["", detector].map { Self.mark(method: method, detector: $0) } }
 
@@ -141,13 +146,8 @@ package struct CheckedPixels: Sendable {
     return (row, pages)
   }
 
-  /// The tokens by which a series with the same pictures under other UIDs finds this one. The
-  /// lowest ones are the same in both.
-  package var samples: [[UInt8]] {
-    let all = Set(files.values.compactMap(\.pixelToken))
-    let lowest = all.sorted { $0.lexicographicallyPrecedes($1) }.prefix(4)
-    return lowest.map { SeriesCheck.token(ofPixels: $0) }
-  }
+  /// The tokens by which a series with the same pictures under other UIDs finds this one.
+  package var samples: [[UInt8]] { SeriesCheck.samples(of: files.values.compactMap(\.pixelToken)) }
 
   package func pixels(of file: FileID?) -> Gate.Pixels {
     guard let file, var finding = files[file] else { return .unchecked }

@@ -137,9 +137,8 @@ extension Draft {
     let borrowers = KeptProtection.token(ofBorrowersFrom: series.bytes)
     var pixels = changed.contains { $0.scope != .device } ? samples : []
     // A series that waits for its check has no samples yet.
-    let covered = Set(changed.filter { $0.scope == .series }.flatMap(\.pictures).map(\.pixels))
-    let lowest = covered.subtracting([[]]).sorted { $0.lexicographicallyPrecedes($1) }.prefix(4)
-    pixels += lowest.map { SeriesCheck.token(ofPixels: $0) }
+    let covered = changed.filter { $0.scope == .series }.flatMap(\.pictures)
+    pixels += SeriesCheck.samples(of: covered.map(\.pixels))
     for picture in changed.filter({ $0.scope == .file }).flatMap(\.pictures)
     where !picture.pixels.isEmpty {
       pixels.append(SeriesCheck.token(ofPixels: picture.pixels))

@@ -1,6 +1,5 @@
 import Base
 import Cases
-import Dicom
 import Messages
 import SiteMessages
 import SiteRules
@@ -17,13 +16,11 @@ extension SiteNaming {
     return id
   }
 
-  /// Returns the `pixels` of a file's finding. Blank pictures and masks of strangers can be equal.
+  /// Returns the token by which another copy of a picture is recognised. It is
+  /// `FileFinding.commonPixels` if equal pixels would prove nothing.
   package func token(ofPixels identity: FileIdentity?) -> [UInt8] {
-    let common = [Exclusion.blank, .mask].map(\.description)
-    guard let identity, let metadata = identity.metadata, metadata.width > 0,
-      !identity.contentDigest.isEmpty, !common.contains(metadata.noCase)
-    else { return FileFinding.commonPixels }
-    return token(.review, ["pixels", identity.contentDigest.hex])
+    guard let pixels = identity?.telltalePixels else { return FileFinding.commonPixels }
+    return token(.review, ["pixels", pixels.hex])
   }
 
   /// Returns the token under which a decision about a diagnosis is stored.
