@@ -34,6 +34,26 @@ package struct CommandWords {
     arguments = rest[..<end] + leading + rest[end...]
   }
 
+  /// Returns the command that the arguments select, or throws the parser's error.
+  ///
+  /// The parser reflects on a command's options again for each group above it, so the command is
+  /// first parsed alone. Help and errors need the whole tree, because they name the groups.
+  package func parse() throws -> any ParsableCommand {
+    var named: any ParsableCommand.Type = root
+    var rest = arguments[...]
+    while let word = rest.first, let child = named.children[word] {
+      named = child
+      rest.removeFirst()
+    }
+    let needsRoot = rest.contains { ["--help", "-h", "--version"].contains($0) }
+    if !needsRoot, rest.count < arguments.count,
+      let command = try? named.parseAsRoot(Array(rest)), command is any ToolCommand
+    {
+      return command
+    }
+    return try root.parseAsRoot(arguments)
+  }
+
   /// A correction for a mistyped command: the first word that is no command, and the whole command
   /// that it resembles most. Nil if no command is close.
   package var suggestion: (typed: String, meant: String)? {
@@ -92,13 +112,23 @@ extension AsyncParsableCommand {
     // `CommandLine.arguments` loses the bytes of a path that are not UTF-8.
     let given = (0..<Int(CommandLine.argc)).dropFirst().compactMap { CommandLine.unsafeArgv[$0] }
     let words = CommandWords(given.map { String(systemPath: $0) }, for: self)
+    let parsed = Result { try words.parse() }
     // A default subcommand may take a word that only resembles a command.
-    if let (typed, meant) = words.suggestion, (try? parseAsRoot(words.arguments)) == nil {
+    if case .failure = parsed, let (typed, meant) = words.suggestion {
       Output(json: false).fail(
         CommandFailure(.usage, "there is no command '\(typed)'", advice: "did you mean '\(meant)'?")
       )
       exit(withError: ExitCode(ExitStatus.usage.rawValue))
     }
-    await main(words.arguments)
+    do {
+      var command = try parsed.get()
+      if var asynchronous = command as? any AsyncParsableCommand {
+        try await asynchronous.run()
+      } else {
+        try command.run()
+      }
+    } catch {
+      exit(withError: error)
+    }
   }
 }

@@ -29,6 +29,15 @@ import Testing
     #expect(words(line).suggestion?.meant == meant)
   }
 
+  @Test(arguments: ["node add", "dev down --nothing", "status --version"])
+  func aCommandThatIsParsedAloneFailsAsInTheWholeTree(_ line: String) throws {
+    let alone = try #require(throws: (any Error).self) { try words(line).parse() }
+    let whole = try #require(throws: (any Error).self) {
+      try SFMedIR.parseAsRoot(words(line).arguments)
+    }
+    #expect(SFMedIR.fullMessage(for: alone) == SFMedIR.fullMessage(for: whole))
+  }
+
   @Test func theHelpFitsOnOneScreen() {
     #expect(SFMedIR.helpMessage(columns: 80).split(separator: "\n").count <= 25)
   }
@@ -38,7 +47,7 @@ import Testing
   }
 
   private func parse<Command>(_ line: String, _: Command.Type) throws -> Command {
-    let command = try SFMedIR.parseAsRoot(words(line).arguments)
+    let command = try words(line).parse()
     return try #require(command as? Command, "\(line) gave \(type(of: command))")
   }
 
