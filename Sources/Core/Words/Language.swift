@@ -56,6 +56,7 @@ final class Language {
   private var findings: Set<String> = []
   private var emptyStems: Set<String> = []
   private var vocabulary: Set<String> = []
+  private var listedStems: [String: String] = [:]
 
   /// The least number of letters in the last part of a compound. A shorter ending is a known word
   /// only by chance.
@@ -75,9 +76,10 @@ final class Language {
     endings = entries.filter { $0.section == .endings }.flatMap(\.words)
     suspicionsInWords = entries.filter { $0.section == .supposesInAWord }.flatMap(\.words)
     for entry in entries where ![.grammar, .spellings, .endings].contains(entry.section) {
-      vocabulary.formUnion(entry.words.map(stem))
-      if entry.section == .findings { findings.formUnion(entry.words.suffix(1).map(stem)) }
-      if entry.section == .statesNothing { emptyStems.formUnion(entry.words.map(stem)) }
+      let stemmed = entry.words.map(listedStem)
+      vocabulary.formUnion(stemmed)
+      if entry.section == .findings { findings.formUnion(stemmed.suffix(1)) }
+      if entry.section == .statesNothing { emptyStems.formUnion(stemmed) }
       if !entry.section.hasNames { phrases[entry.words[0], default: []].append(entry) }
     }
     phrases = phrases.mapValues { $0.sorted { $0.words.count > $1.words.count } }
@@ -137,13 +139,27 @@ final class Language {
   }
 
   private func stems(_ words: [String]) -> [String] {
-    words.filter { phrases[$0]?.contains { $0.section == .fillers } != true }.map(stem)
+    words.filter { phrases[$0]?.contains { $0.section == .fillers } != true }.map(listedStem)
+  }
+
+  /// Stems a word of the lists only once. They repeat most of their words.
+  private func listedStem(_ word: String) -> String {
+    if let known = listedStems[word] { return known }
+    let stemmed = stem(word)
+    listedStems[word] = stemmed
+    return stemmed
   }
 
   private func stem(_ word: String) -> String {
     var spelled = word
     // In a short word, such as "toe", the letters are no variant.
     for rule in spellings where word.utf8.count > Self.shortestPart {
+      // Few words have a variant, and the search by characters takes longer than stemming.
+      let letters = spelled.utf8
+      let variant = rule.words[0].utf8
+      guard letters.indices.contains(where: { letters[$0...].starts(with: variant) }) else {
+        continue
+      }
       spelled.replace(rule.words[0], with: rule.name[0])
     }
     let bytes = Array(spelled.utf8)

@@ -22,6 +22,7 @@ public struct WordLists: Sendable {
     var title: String {
       "\(self)".map { $0.isUppercase ? " \($0.lowercased())" : "\($0)" }.joined()
     }
+    static let byTitle = Dictionary(uniqueKeysWithValues: Section.allCases.map { ($0.title, $0) })
     var bit: UInt64 { 1 << rawValue }
     var hasNames: Bool { [.spellings, .synonyms, .includes].contains(self) }
   }
@@ -89,7 +90,7 @@ public struct WordLists: Sendable {
       let title = Self.words(line).joined(separator: " ")
       if title.isEmpty { continue }
       if line.contains("[") {
-        section = Section.allCases.first { $0.title == title }
+        section = Section.byTitle[title]
         guard section == nil else { continue }
         throw malformed(
           "unknown section; known are \(Section.allCases.map(\.title).joined(separator: ", "))")

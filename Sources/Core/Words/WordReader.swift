@@ -13,8 +13,10 @@ public final class WordReader {
     public var isLiteral = false
   }
 
-  private var languages: [Language] = []
-  private var recognition = LanguageRecognition()
+  private let lists: WordLists
+  /// Arranged at the first text, because that stems each word of each list.
+  private lazy var languages: [Language] = WordReader.arrange(lists)
+  private let recognition: LanguageRecognition
   /// A cache of the meaning of each word in each language. Stemming takes longer than all else.
   private var meanings: [String: [Language.Meaning]] = [:]
   private var recentReports: [String: (terms: SearchTerms, isListed: Bool)] = [:]
@@ -30,13 +32,17 @@ public final class WordReader {
   private static let maximumTermBytes = 600_000
 
   public init(_ lists: WordLists) {
-    for (name, entries) in lists.languages {
-      if name == WordLists.other {
-        recognition = LanguageRecognition(entries)
-      } else {
-        languages.append(Language(name: name, entries: entries, english: languages.first))
-      }
+    self.lists = lists
+    let other = lists.languages.first { $0.name == WordLists.other }
+    recognition = LanguageRecognition(other?.entries ?? [])
+  }
+
+  private static func arrange(_ lists: WordLists) -> [Language] {
+    var languages: [Language] = []
+    for (name, entries) in lists.languages where name != WordLists.other {
+      languages.append(Language(name: name, entries: entries, english: languages.first))
     }
+    return languages
   }
 
   /// Parses the text of a search into conditions on search terms.
