@@ -89,7 +89,12 @@ public final class CertificateKeeper: Sendable {
         bulletin.authorities != state.bulletin.authorities
           || bulletin.revocations != state.bulletin.revocations
       else { return }
-      try Self.use(state.identity.credentials.following(bulletin), in: state.contexts)
+      // At the start, the credentials already follow the stored bulletin.
+      let present = state.identity.credentials.following(state.bulletin)
+      let next = state.identity.credentials.following(bulletin)
+      if next.authorityPEM != present.authorityPEM || next.revokedKeys != present.revokedKeys {
+        try Self.use(next, in: state.contexts)
+      }
       state.bulletin = bulletin
     }
   }

@@ -52,7 +52,7 @@ package final class ClusterConnection: Sendable {
     workers = Workers(logger: logger)
     enrollment = configuration.enrollment(on: group, logger: logger)
     do {
-      _ = try await enrollment.loadOrJoin(joinFile: configuration.joinFile)
+      let loaded = try await enrollment.loadOrJoin(joinFile: configuration.joinFile)
       let known = enrollment.bulletin
       await enrollment.refreshBulletin(
         isUrgent: refreshesDirectory && known.daemons(.keyControl).count > 1
@@ -62,8 +62,11 @@ package final class ClusterConnection: Sendable {
       configuration.learn(from: bulletin)
       self.configuration = configuration
       let emergency = enrollment.emergencyIdentity
+      // The credentials contain the authorities and revocations of the bulletin.
+      let isCurrent = bulletin == known
       certificates = CertificateKeeper(
-        try emergency ?? enrollment.load(), from: enrollment, workers: workers)
+        try emergency ?? (isCurrent ? loaded : enrollment.load()), from: enrollment,
+        workers: workers)
       tls = try certificates.clientContext()
       // An upload may take longer than a certificate is valid.
       if emergency == nil { certificates.start(after: .seconds(60)) }
