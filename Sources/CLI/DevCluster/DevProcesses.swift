@@ -112,10 +112,10 @@ package struct DevProcesses: Sendable {
   private func waitForEnd(
     _ processes: [ProcessIdentity], timeout: Duration
   ) -> [ProcessIdentity] {
-    let pause = Duration.milliseconds(10)
     var left = processes.filter(ProcessTable.isRunning)
     var waited = Duration.zero
     while !left.isEmpty, waited < timeout {
+      let pause = min(Duration.milliseconds(10) + waited / 8, .milliseconds(100))
       Runtime.clock.block(for: pause)
       waited += pause
       left = left.filter(ProcessTable.isRunning)

@@ -117,6 +117,7 @@ package struct DevReadiness: Sendable {
     clock: any Clock = Runtime.clock, check: () async -> DevHealth
   ) async throws -> DevHealth {
     var firstProblem: Instant?
+    var pause = Duration.milliseconds(50)
     while true {
       let health = await check()
       if health == .ok { return health }
@@ -137,7 +138,9 @@ package struct DevReadiness: Sendable {
         default: throw failure("\(node.name): \(health.text)", node, processes)
         }
       }
-      try await Runtime.clock.sleep(for: .milliseconds(50))
+      try await Runtime.clock.sleep(for: pause)
+      // On a busy machine, the checks must not take the processors from the daemons.
+      pause = min(pause + pause / 8, .milliseconds(400))
     }
   }
 
