@@ -50,8 +50,9 @@ extension NodeDaemon {
       let keys = try await node.keys(sealedWith: sealKey)
       try await models.checkCodeSpace(with: keys)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
-      // The command line and the gateway send four files at a time.
-      await readers.prepare(4, with: models.model)
+      // The command line and the gateway send four files at a time. Readers beyond the number of
+      // workers start when files need them.
+      await readers.prepare(min(4, limits.workers), with: models.model)
       let owner = ImageOwner(
         identity: node.identity,
         certificateExpiresAt: { node.certificates.identity.expiresAt },
