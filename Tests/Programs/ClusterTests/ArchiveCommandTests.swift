@@ -18,50 +18,53 @@ import Testing
     }
   }
 
-  @Test func anIdMeansExactlyItsLevel() async throws {
+  @Test func commandsWorkAtTheFourLevels() async throws {
     try await run { cluster in
-      try await cluster.require(["tar czf 2.tgz 2"])
-      try await cluster.expect("upload 1 2.tgz", "2 patients, 2 studies, 2 series, 8 files")
-      let row = try #require(try await cluster.lines(of: ["ls", "--patient", "ID-1"]).first)
-      let ids = try ["patient_id", "study_id", "series_id", "file_id"].map {
-        String(try #require(row[$0]?.text).prefix(12))
-      }
-      for (id, level) in zip(ids, ["patient", "study", "series", "file"]) {
-        let files = level == "file" ? "1 file" : "4 files"
-        try await cluster.expect("label \(id) at=\(level)", "labels of 1 \(level) changed")
-        try await cluster.expect("ls \(id)", "at=\(level)", files)
-        try await cluster.expect("get \(id) -o got-\(id)/", files)
-        try await cluster.expect("export out-\(id) \(id)", files)
-        try await cluster.expect("query \(id)", "ID-2")
-        try await cluster.expect("lists \(level) --add \(id)", ids[3], "ID-1")
-        try await cluster.expect("rm \(id)", "\(files) removed")
-        try await cluster.expect("ls --removed \(id)", files)
-        try await cluster.expect("rm --undo \(id)", "\(files) restored")
-      }
-      try await cluster.expect("upload 1 --label cohort=a", "4 already stored")
-      try await cluster.expect("label \(ids[2]) cohort=a", "nothing has changed")
-      try await cluster.expect("rm e00000000000", status: 66)
-      let deletion = try await cluster.lines(of: ["lists", "file", "--delete"])
-      try await cluster.expect("undo \(try #require(deletion.last?["command_id"]?.text)) --yes")
-      try await cluster.expect("lists file", ids[3], "  title  note")
-      try await cluster.expect("rm \(ids[3])")
-      try await cluster.expect(
-        "export out-\(ids[2]) \(ids[2])", "1 file besides this export", status: 74)
+      try await anIdMeansExactlyItsLevel(cluster)
+      try await labelNamesTheLevelThatHasChanged(cluster)
     }
   }
 
-  @Test func labelNamesTheLevelThatHasChanged() async throws {
-    try await run { cluster in
-      for number in 1...2 {
-        let picture = Phantom.pngFile(seed: 1, index: number, side: 64)
-        try cluster.directory.write("\(number).png", picture)
-      }
-      try await cluster.expect("upload 1.png 2.png")
-      try await cluster.expect("label 1.png grade=4", "labels of 1 series changed")
-      let table = try cluster.directory.write("grades.csv", text: "path,grade\n1.png,4\n2.png,3")
-      try await cluster.expect("label --import \(table)", "1 series changed; 1 series unchanged")
-      try await cluster.expect("label 1.png finding=cyst --box 1,1,4,4", "labels of 1 file changed")
+  private func anIdMeansExactlyItsLevel(_ cluster: TestCluster) async throws {
+    try await cluster.require(["tar czf 2.tgz 2"])
+    try await cluster.expect("upload 1 2.tgz", "2 patients, 2 studies, 2 series, 8 files")
+    let row = try #require(try await cluster.lines(of: ["ls", "--patient", "ID-1"]).first)
+    let ids = try ["patient_id", "study_id", "series_id", "file_id"].map {
+      String(try #require(row[$0]?.text).prefix(12))
     }
+    for (id, level) in zip(ids, ["patient", "study", "series", "file"]) {
+      let files = level == "file" ? "1 file" : "4 files"
+      try await cluster.expect("label \(id) at=\(level)", "labels of 1 \(level) changed")
+      try await cluster.expect("ls \(id)", "at=\(level)", files)
+      try await cluster.expect("get \(id) -o got-\(id)/", files)
+      try await cluster.expect("export out-\(id) \(id)", files)
+      try await cluster.expect("query \(id)", "ID-2")
+      try await cluster.expect("lists \(level) --add \(id)", ids[3], "ID-1")
+      try await cluster.expect("rm \(id)", "\(files) removed")
+      try await cluster.expect("ls --removed \(id)", files)
+      try await cluster.expect("rm --undo \(id)", "\(files) restored")
+    }
+    try await cluster.expect("upload 1 --label cohort=a", "4 already stored")
+    try await cluster.expect("label \(ids[2]) cohort=a", "nothing has changed")
+    try await cluster.expect("rm e00000000000", status: 66)
+    let deletion = try await cluster.lines(of: ["lists", "file", "--delete"])
+    try await cluster.expect("undo \(try #require(deletion.last?["command_id"]?.text)) --yes")
+    try await cluster.expect("lists file", ids[3], "  title  note")
+    try await cluster.expect("rm \(ids[3])")
+    try await cluster.expect(
+      "export out-\(ids[2]) \(ids[2])", "1 file besides this export", status: 74)
+  }
+
+  private func labelNamesTheLevelThatHasChanged(_ cluster: TestCluster) async throws {
+    for number in 1...2 {
+      let picture = Phantom.pngFile(seed: 1, index: number, side: 64)
+      try cluster.directory.write("\(number).png", picture)
+    }
+    try await cluster.expect("upload 1.png 2.png")
+    try await cluster.expect("label 1.png grade=4", "labels of 1 series changed")
+    let table = try cluster.directory.write("grades.csv", text: "path,grade\n1.png,4\n2.png,3")
+    try await cluster.expect("label --import \(table)", "1 series changed; 1 series unchanged")
+    try await cluster.expect("label 1.png finding=cyst --box 1,1,4,4", "labels of 1 file changed")
   }
 
   @Test func oneUndoTakesBackAWrongTable() async throws {

@@ -17,73 +17,81 @@ import Testing
 /// The attacks of docs/design/security.md against real daemons. `make check WHAT=safety` shows
 /// their figures.
 @Suite(.calls, .serialized) struct AttackTests {
-  @Test func aClinicianGetsNoTokenNoKeyAndNoForeignImage() async throws {
+  @Test func noMemberOfOneSiteGetsTheFilesOfAnother() async throws {
     try await TestCluster.withSecondSite { cluster, north in
-      let foreign = try await north.ids("upload", cluster.phantoms(1))[0]
-      let clinician = try await cluster.person("carl", "reader,uploader")
-      let thief = try Thief(of: clinician.stateDirectory, in: cluster)
-      let id = try #require([UInt8](hex: foreign))
-      let removal = RemoveRequest(targets: [SubjectTarget(name: .id(id))])
-      let attempts = await [
-        thief.tries(
-          TrustMethods.createToken, .init(roles: "mcs", name: "mcs-9", lifetimeSeconds: 600),
-          at: "kce-1"),
-        thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1"),
-        thief.tries(TrustMethods.orderErasure, .init(subjectIDs: [id]), at: "kce-1"),
-        thief.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1"),
-        thief.tries(MasterCloudMethods.commit, .init(), at: "mcs-1"),
-        thief.tries(ImageOwnerMethods.remove, removal, at: "mo-2"),
-        thief.tries(ImageUserMethods.userStatus, .init(), at: "mu-2"),
-      ]
-      #expect(attempts.allSatisfy { $0 == .permissionDenied }, "\(attempts)")
-      let atHome = try await thief.call(ImageOwnerMethods.remove, removal, at: "mo-1")
-      #expect(atHome.outcomes.map(\.failure?.reasonName) == [Reason.notStored.rawValue])
-      #expect(
-        try await clinician.status("get", foreign, "-o", cluster.directory.path("loot")) == 66)
-      // Even a master's valid key deletes nothing unless the log has its name.
-      let token = cluster.directory.path("mcs-9.join")
-      try await cluster.admin.lines("member", "add", "mcs-9", "--role", "mcs", "--out", token)
-      let master = try await Thief(joiningWith: token, in: cluster)
-      #expect(
-        await master.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1")
-          == .permissionDenied)
-      #expect(try await north.ids("ls") == [foreign])
+      try await aClinicianGetsNoTokenNoKeyAndNoForeignImage(cluster, north)
+      try await aSitesKeysOpenAndNameNoFileOfAnother(cluster, north)
     }
   }
 
-  @Test func aSitesKeysOpenAndNameNoFileOfAnother() async throws {
-    try await TestCluster.withSecondSite { cluster, north in
-      let folder = try await cluster.phantoms(10)
-      for person in [cluster.admin, north] { try await person.lines("upload", folder) }
-      let digests = try cluster.files(in: folder).map { sha256(try contents(of: $0)) }
-      let victim = try Thief(of: cluster.state("mo-2"), in: cluster)
-      // A curious master could hand these to the thief.
-      let records = try await victim.records()
-      /// Tries every key of the thief in the place of the victim's.
-      func loot(_ thief: Thief) async throws -> (opened: Int, named: Int) {
-        var opened = 0
-        var named = 0
-        for key in try await thief.keys().held.values {
-          let ring = KeyRing(keys: [
-            KeyID(.identity(of: "north"), 1): key, KeyID(.image(.init(site: "north")), 1): key,
-          ])
-          let ids = try digests.map(SiteNaming(site: "north", keys: ring).fileID).map(\.bytes)
-          named += records.flatMap(\.files).count { ids.contains($0.fileID) }
-          opened += records.compactMap { try? CaseView($0, keys: ring).visibleFiles }.reduce(0, +)
-        }
-        return (opened, named)
+  private func aClinicianGetsNoTokenNoKeyAndNoForeignImage(
+    _ cluster: TestCluster, _ north: Person
+  ) async throws {
+    let foreign = try await north.ids("upload", cluster.phantoms(1))[0]
+    let clinician = try await cluster.person("carl", "reader,uploader")
+    let thief = try Thief(of: clinician.stateDirectory, in: cluster)
+    let id = try #require([UInt8](hex: foreign))
+    let removal = RemoveRequest(targets: [SubjectTarget(name: .id(id))])
+    let attempts = await [
+      thief.tries(
+        TrustMethods.createToken, .init(roles: "mcs", name: "mcs-9", lifetimeSeconds: 600),
+        at: "kce-1"),
+      thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1"),
+      thief.tries(TrustMethods.orderErasure, .init(subjectIDs: [id]), at: "kce-1"),
+      thief.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1"),
+      thief.tries(MasterCloudMethods.commit, .init(), at: "mcs-1"),
+      thief.tries(ImageOwnerMethods.remove, removal, at: "mo-2"),
+      thief.tries(ImageUserMethods.userStatus, .init(), at: "mu-2"),
+    ]
+    #expect(attempts.allSatisfy { $0 == .permissionDenied }, "\(attempts)")
+    let atHome = try await thief.call(ImageOwnerMethods.remove, removal, at: "mo-1")
+    #expect(atHome.outcomes.map(\.failure?.reasonName) == [Reason.notStored.rawValue])
+    #expect(
+      try await clinician.status("get", foreign, "-o", cluster.directory.path("loot")) == 66)
+    // Even a master's valid key deletes nothing unless the log has its name.
+    let token = cluster.directory.path("mcs-9.join")
+    try await cluster.admin.lines("member", "add", "mcs-9", "--role", "mcs", "--out", token)
+    let master = try await Thief(joiningWith: token, in: cluster)
+    #expect(
+      await master.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1")
+        == .permissionDenied)
+    #expect(try await north.ids("ls") == [foreign])
+  }
+
+  private func aSitesKeysOpenAndNameNoFileOfAnother(
+    _ cluster: TestCluster, _ north: Person
+  ) async throws {
+    // The first of these is the file that north has already.
+    let folder = try await cluster.phantoms(10)
+    for person in [cluster.admin, north] { try await person.lines("upload", folder) }
+    let digests = try cluster.files(in: folder).map { sha256(try contents(of: $0)) }
+    let victim = try Thief(of: cluster.state("mo-2"), in: cluster)
+    // A curious master could hand these to the thief.
+    let records = try await victim.records()
+    /// Tries every key of the thief in the place of the victim's.
+    func loot(_ thief: Thief) async throws -> (opened: Int, named: Int) {
+      var opened = 0
+      var named = 0
+      for key in try await thief.keys().held.values {
+        let ring = KeyRing(keys: [
+          KeyID(.identity(of: "north"), 1): key, KeyID(.image(.init(site: "north")), 1): key,
+        ])
+        let ids = try digests.map(SiteNaming(site: "north", keys: ring).fileID).map(\.bytes)
+        named += records.flatMap(\.files).count { ids.contains($0.fileID) }
+        opened += records.compactMap { try? CaseView($0, keys: ring).visibleFiles }.reduce(0, +)
       }
-      #expect(try await loot(victim) == (10, 10))
-      for node in ["mo-1", "mu-1"] {
-        let thief = try Thief(of: cluster.state(node), in: cluster)
-        let (opened, named) = try await loot(thief)
-        print(
-          "figure: with the keys of \(node), \(opened) of north's 10 files open and "
-            + "\(named) ids are computed"
-        )
-        #expect((opened, named) == (0, 0))
-        #expect(try await thief.records().map(\.site) == Array(repeating: "main", count: 10))
-      }
+      return (opened, named)
+    }
+    #expect(try await loot(victim) == (10, 10))
+    for node in ["mo-1", "mu-1"] {
+      let thief = try Thief(of: cluster.state(node), in: cluster)
+      let (opened, named) = try await loot(thief)
+      print(
+        "figure: with the keys of \(node), \(opened) of north's 10 files open and "
+          + "\(named) ids are computed"
+      )
+      #expect((opened, named) == (0, 0))
+      #expect(try await thief.records().map(\.site) == Array(repeating: "main", count: 10))
     }
   }
 
@@ -124,9 +132,7 @@ import Testing
       try await cluster.admin.lines("undo", "--since", "1h", "--yes")
       let after = try await cluster.upload(cluster.phantoms(2, seed: 2))
       #expect(try await cluster.admin.ids("ls").count == 4)
-      for (path, id) in before.merging(after, uniquingKeysWith: { $1 }) {
-        #expect(try await cluster.get(id, like: path).isIdentical)
-      }
+      #expect(try await cluster.identical(before.merging(after) { $1 }) == 4)
       #expect(await serving() == [])
     }
   }
@@ -170,12 +176,13 @@ import Testing
       let (path, id) = try #require(await cluster.upload(cluster.phantoms(1)).first)
       let thief = try Thief(of: await cluster.person("ulf", "uploader").stateDirectory, in: cluster)
       let owner = try thief.channel(to: "mo-1")
+      let calls = SafetyCheck.isFull ? 4000 : 500
       let began = ContinuousClock.now
       async let fetched = cluster.get(id, like: path)
       try await withThrowingTaskGroup(of: Void.self) { group in
         for _ in 0..<100 {
           group.addTask {
-            for _ in 0..<40 {
+            for _ in 0..<calls / 100 {
               let id = FileID(marking: SystemEntropy().bytes(16)).bytes
               _ = try await owner.unary(
                 ImageOwnerMethods.remove, .init(targets: [SubjectTarget(name: .id(id))]),
@@ -193,10 +200,10 @@ import Testing
       let atOwner = entries.count { $0["node"]?.text?.hasSuffix("/mo-1") == true }
       let all = entries.count
       print(
-        "figure: 4000 deletions in \(elapsed) left \(atOwner) entries at the owner and "
+        "figure: \(calls) deletions in \(elapsed) left \(atOwner) entries at the owner and "
           + "\(all - atOwner) at the masters"
       )
-      #expect(atOwner == 4000 && all >= 8000)
+      #expect(atOwner == calls && all >= 2 * calls)
       #expect(
         try await cluster.admin.lines("audit", "--id", id).count {
           $0["action"]?.text == "opened"

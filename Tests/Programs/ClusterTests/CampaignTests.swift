@@ -122,14 +122,4 @@ extension TestCluster {
     for number in 1...4 { try await restart("mo-\(number)", setting: "model", to: "'\(path)'") }
     try await eventually { try await backlogs("files_to_recode") == [0, 0, 0, 0, 0] }
   }
-
-  /// Both kinds of search find all pictures, and the query's own has the query's code.
-  fileprivate func expectToFind(_ stored: [String: String]) async throws {
-    #expect(stored.count == 4)
-    for (path, id) in stored {
-      #expect(Set(try await admin.ids("query", path, "-k", "9")) == Set(stored.values))
-      let byCode = try await admin.lines("query", path, "-k", "9", "--by-code")
-      #expect(byCode.first { $0["file_id"]?.text == id }?["distance"]?.number == 0)
-    }
-  }
 }

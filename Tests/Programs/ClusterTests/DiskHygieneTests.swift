@@ -14,7 +14,7 @@ import Testing
 @Suite(.calls) struct DiskHygieneTests {
   @Test func mastersAndSlavesStoreNoPlaintext() async throws {
     try await TestCluster.run(slaves: 5) { cluster in
-      let ids = try await cluster.upload(cluster.phantoms(10, seed: 21))
+      let ids = try await cluster.upload(cluster.phantoms(10, seed: 21, side: 256))
       #expect(ids.count == 10)
       // A search also writes data.
       let query = try #require(ids.keys.first)
@@ -26,8 +26,7 @@ import Testing
   }
 
   @Test func anErasedPatientAndAnErasedSliceLeaveNoByteInAnyFile() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
-      try await cluster.destroyDeletionsAtOnce()
+    try await TestCluster.destroyingAtOnce { cluster in
       let admin = cluster.admin
       try await cluster.uploadSeries(1)
       var kept = try await cluster.uploadSeries(2, slices: 4)

@@ -10,25 +10,24 @@ import Testing
 
 /// Encoders and heads with real daemons.
 extension EndToEndTests {
-  @Test func anEncoderIsChangedAndChangedBack() async throws {
-    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
-      let ids = try await cluster.upload(try await cluster.phantoms(4))
-      let path = try #require(ids.keys.min())
-      func encoder() async throws -> String? {
-        let lines = try await cluster.admin.lines("query", path, "-k", "4")
-        #expect(lines.first { $0["file_id"] != nil }?["file_id"]?.text == ids[path])
-        return lines.compactMap { $0["encoder"]?.text }.first
-      }
-      for seed: UInt64 in [1, 2, 1] {
-        let file = try cluster.directory.write("\(seed).file", TestEncoder.model(seed: seed).file)
-        try await cluster.restart("mu-1", setting: "encoder", to: "'\(file)'")
-        try await cluster.eventually { try await cluster.backlogs("files_to_embed") == [0, 4] }
-        #expect(
-          try await cluster.follow(["sfmedir status 2>&1"]).text.contains("different encoders"))
-        try await cluster.restart("mo-1", setting: "encoder", to: "'\(file)'")
-        try await cluster.eventually { try await cluster.backlogs("files_to_embed") == [0, 0] }
-        #expect(try await encoder() == "test-\(seed)")
-      }
+  func anEncoderIsChangedAndChangedBack(
+    _ cluster: TestCluster, _ ids: [String: String]
+  ) async throws {
+    let path = try #require(ids.keys.min())
+    func encoder() async throws -> String? {
+      let lines = try await cluster.admin.lines("query", path, "-k", "4")
+      #expect(lines.first { $0["file_id"] != nil }?["file_id"]?.text == ids[path])
+      return lines.compactMap { $0["encoder"]?.text }.first
+    }
+    for seed: UInt64 in [1, 2, 1] {
+      let file = try cluster.directory.write("\(seed).file", TestEncoder.model(seed: seed).file)
+      try await cluster.restart("mu-1", setting: "encoder", to: "'\(file)'")
+      try await cluster.eventually { try await cluster.backlogs("files_to_embed") == [0, 4] }
+      #expect(
+        try await cluster.follow(["sfmedir status 2>&1"]).text.contains("different encoders"))
+      try await cluster.restart("mo-1", setting: "encoder", to: "'\(file)'")
+      try await cluster.eventually { try await cluster.backlogs("files_to_embed") == [0, 0] }
+      #expect(try await encoder() == "test-\(seed)")
     }
   }
 

@@ -54,6 +54,7 @@ import Testing
       let labels = try cluster.directory.text("new/labels.csv")
       #expect(labels.contains(",series,report,\"A lesion of 5 mm.\nNo effusion.\","))
       #expect(labels.contains(",file,finding,cyst,"))
+      try await daemonsStartWithoutTheirAlarms(cluster)
     }
   }
 
@@ -84,15 +85,13 @@ import Testing
   }
 
   /// Else a daemon that has lost this file would take its folder for one of format 0.
-  @Test func daemonsStartWithoutTheirAlarms() async throws {
-    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
-      try await cluster.require(["sfmedir status --wait 60"])
-      for node in ["kce-1", "scs-1"] {
-        try await cluster.kill(node)
-        try Runtime.disk.remove(cluster.state(node) + "/audit/alarms")
-        try await cluster.restart(node)
-        #expect(try !cluster.log(node).contains("format 0"))
-      }
+  private func daemonsStartWithoutTheirAlarms(_ cluster: TestCluster) async throws {
+    try await cluster.require(["sfmedir status --wait 60"])
+    for node in ["kce-1", "scs-1"] {
+      try await cluster.kill(node)
+      try Runtime.disk.remove(cluster.state(node) + "/audit/alarms")
+      try await cluster.restart(node)
+      #expect(try !cluster.log(node).contains("format 0"))
     }
   }
 

@@ -31,7 +31,7 @@ import Testing
       #expect(refused.errors.contains("gateway-1 (silent), north/mu-9 (silent)"), refused.comment)
 
       others += try frozen.startMembers(["north-mu-9", "gateway-1"], in: cluster)
-      try await eventually("the request for the upgrade") {
+      try await cluster.eventually {
         try await cluster.follow(["sfmedir status"]).text.contains("finished: run 'sfmedir admin")
       }
       try await frozen.expectNorthAndToken(in: cluster)
@@ -40,7 +40,7 @@ import Testing
 
       try await cluster.killAllAndRestart()
       #expect(try await cluster.level() == 1)
-      try await eventually("the upgrade") {
+      try await cluster.eventually {
         try await cluster.run(["admin", "upgrade"]).status == 0
       }
       try await cluster.killAllAndRestart()
@@ -50,11 +50,11 @@ import Testing
       // The owner is writing the objects with outdated pseudonymised forms anew.
       try await frozen.expectAnswers(
         in: cluster, except: ["quotas", "sealed_bytes", "collection", "collections"])
-      try await eventually("the return of the shared series") {
+      try await cluster.eventually {
         try await cluster.lines(of: ["ls", "--collection", "research"])
           .contains { $0["patient"]?.text == "GOLD-3" }
       }
-      try await eventually("equal states") { try await cluster.differingTables() == [] }
+      try await cluster.eventually { try await cluster.differingTables() == [] }
 
       // Blocks of both formats rebuild the masters, at the level that they had.
       try await cluster.restore(keyStore: false, masters: true)
@@ -74,11 +74,11 @@ import Testing
       try await frozen.expectSpooledObject(in: cluster)
       try await frozen.expectNorthAndToken(in: cluster)
       #expect(try await cluster.level() == 2)
-      try await eventually("the upgrade") {
+      try await cluster.eventually {
         try await cluster.run(["admin", "upgrade"]).status == 0
       }
       #expect(try await cluster.level() == 3)
-      try await eventually("equal states") { try await cluster.differingTables() == [] }
+      try await cluster.eventually { try await cluster.differingTables() == [] }
     }
   }
 }
@@ -160,7 +160,7 @@ private struct FrozenState {
   }
 
   func expectSpooledObject(in cluster: TestCluster) async throws {
-    try await eventually("the object that waited at the gateway") {
+    try await cluster.eventually {
       try await cluster.lines(of: ["ls"]).contains { $0["patient"]?.text == "GOLD-7" }
     }
   }

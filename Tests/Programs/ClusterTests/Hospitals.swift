@@ -118,17 +118,36 @@ extension TestCluster {
 
   /// How many of the stored files are identical to their originals.
   func identical(_ ids: [String: String]) async throws -> Int {
+    let folder = directory.path("got-\(UUID().uuidString)/")
+    let files = try await run(["get", "-o", folder] + ids.values).lines
+      .filter { $0["type"]?.text == "file" }
     var count = 0
-    for (path, id) in ids where try await get(id, like: path).isIdentical { count += 1 }
+    for (path, id) in ids {
+      // One unknown id ends the command before its first download.
+      if files.isEmpty, try await get(id, like: path).isIdentical { count += 1 }
+      guard let line = files.first(where: { $0["file_id"]?.text == id }),
+        line["status"]?.text == "downloaded", let copy = line["path"]?.text
+      else { continue }
+      if try contents(of: copy) == contents(of: path) { count += 1 }
+    }
     return count
   }
 
   /// Repeats a check until it holds. If it never does, the failure shows the cluster's status.
+  ///
+  /// A check that starts a program costs as much as ten seconds of an idle cluster, so the pause
+  /// grows with the duration of the check.
   func eventually(
     at caller: SourceLocation = #_sourceLocation, _ check: () async throws -> Bool
   ) async throws {
     try await TestScheduling.eventually(
-      limit: Wait.programLimit, longestPause: .seconds(1), at: caller, check)
+      limit: Wait.programLimit, longestPause: .seconds(1), at: caller
+    ) {
+      let began = ContinuousClock.now
+      if try await check() { return true }
+      try? await Task.sleep(for: min(began.duration(to: .now) * 5, .seconds(3)))
+      return false
+    }
     guard Task.isCancelled else { return }
     let status = try await follow(["sfmedir status"]).text
     Issue.record("the cluster's status:\n\(status)", sourceLocation: caller)
@@ -146,6 +165,8 @@ final class Thief: Sendable {
 
   private static let group = EventLoopGroup(count: 1)
   private static let logger = Logger(label: "thief") { _ in SwiftLogNoOpLogHandler() }
+  /// The requests of `attempt`, by fields and method. Parsing one takes longer than the call.
+  private static let requests = Locked<[[String: String]: [String: any Sendable]]>([:])
   static let options = CallOptions(timeout: .seconds(60))
 
   init(of stateDirectory: String, in cluster: TestCluster) throws {
@@ -210,13 +231,16 @@ final class Thief: Sendable {
       let members = fields.map { "\"\($0)\": \($1)" }.joined(separator: ", ")
       return try? Described.Request(json: JSONValue(parsing: "{\(members)}"))
     }
+    let known = Self.requests.withLock { $0[fields]?[described.name] as? Described.Request }
+    let message = known ?? request(fields.filter { request([$0: $1]) != nil }) ?? .init()
+    Self.requests.withLock { $0[fields, default: [:]][described.name] = message }
     let method = Method<Described.Request, Described.Reply>(
       described.name, clientStreams: described.clientStreams, serverStreams: described.serverStreams
     )
     var replies: [UInt8] = []
     do {
       let call = try await channel(to: node).open(method, CallOptions(timeout: .seconds(30)))
-      try await call.sendLast(request(fields.filter { request([$0: $1]) != nil }) ?? .init())
+      try await call.sendLast(message)
       while let part = try await call.receive() {
         if case .message(let reply) = part { replies += reply.encoded() }
       }

@@ -11,7 +11,7 @@ import Testing
     try await TestCluster.run(slaves: 3, options: options) { cluster in
       #expect(try await cluster.require(["sfmedir status --wait 60"]).hasPrefix("can store:"))
       try await cluster.lines(of: ["emergency", "--reason", "a test"])
-      try await eventually { try await cluster.alarms().count == 9 }
+      try await cluster.eventually { try await cluster.alarms().count == 9 }
       try await cluster.kill("scs-1")
       try await cluster.restart("scs-1")
       #expect(try await cluster.run(["status", "--wait", "60"]).status == 1)
@@ -32,49 +32,47 @@ import Testing
     }
   }
 
-  @Test func daemonsShowTheirJobsAndAnswerAnyCall() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
-      let jobs = try await cluster.lines(of: ["status", "--workers"]).map {
-        "\($0["node"]?.text ?? "") \($0["name"]?.text ?? "")"
-      }
-      for job in [
-        "kce-1 authorities", "mcs-1 slaves", "mo-1 re-code", "mu-1 index", "scs-2 segments",
-      ] {
-        #expect(jobs.contains(job), "\(job) in \(jobs)")
-      }
-      #expect(jobs.count { $0.hasSuffix(" sweep") } == 1, "only the leader sweeps")
-
-      func status(_ words: String...) async throws -> Int32 {
-        try await cluster.run(["admin", "rpc", "call"] + words).status
-      }
-      // The certificate decides, not the source of the address.
-      for node in ["kce-1", "mcs-2", "mo", "mu-1", "scs-2"] {
-        #expect(try await status("Health/Check", "--node", node) == 0, "\(node)")
-      }
-      #expect(try await status("Health/Check", "--node", "scs-9") == 66)
-      #expect(try await status("HasFiles", "--node", "mcs-2") == 77)
-      #expect(try await status("RotateKeys", "--node", "kce", "--json-in", #"{"kinds":1}"#) == 65)
-      #expect(try await status("CompleteID", "--node", "mo") == 64)
-      #expect(try await status("Nothing", "--node", "mo") == 66)
-
-      let file = try #require(try await cluster.files(in: cluster.phantoms(1)).first)
-      let bytes = try Data(contentsOf: URL(fileURLWithPath: file))
-      let header = #"{"file_name":"x.png","file_bytes":\#(bytes.count)}"#
-      #expect(
-        try await status("Store", "--node", "mo", "--bulk-in", file, "--json-in", header) == 0)
-      let id = try #require(
-        try await cluster.lines(of: ["ls"]).compactMap { $0["file_id"]?.text }.first)
-      let out = cluster.directory.path("out")
-      let request = #"{"file_id":"\#(id)"}"#
-      // The second call keeps the existing file.
-      for code: Int32 in [0, 74] {
-        #expect(
-          try await status("GetFile", "--node", "mu", "--json-in", request, "--bulk-out", out)
-            == code)
-      }
-      #expect(try Data(contentsOf: URL(fileURLWithPath: out)) == bytes)
-      try await checkShortIDs(of: id, in: cluster)
+  func daemonsShowTheirJobsAndAnswerAnyCall(_ cluster: TestCluster) async throws {
+    let jobs = try await cluster.lines(of: ["status", "--workers"]).map {
+      "\($0["node"]?.text ?? "") \($0["name"]?.text ?? "")"
     }
+    for job in [
+      "kce-1 authorities", "mcs-1 slaves", "mo-1 re-code", "mu-1 index", "scs-2 segments",
+    ] {
+      #expect(jobs.contains(job), "\(job) in \(jobs)")
+    }
+    #expect(jobs.count { $0.hasSuffix(" sweep") } == 1, "only the leader sweeps")
+
+    func status(_ words: String...) async throws -> Int32 {
+      try await cluster.run(["admin", "rpc", "call"] + words).status
+    }
+    // The certificate decides, not the source of the address.
+    for node in ["kce-1", "mcs-2", "mo", "mu-1", "scs-2"] {
+      #expect(try await status("Health/Check", "--node", node) == 0, "\(node)")
+    }
+    #expect(try await status("Health/Check", "--node", "scs-9") == 66)
+    #expect(try await status("HasFiles", "--node", "mcs-2") == 77)
+    #expect(try await status("RotateKeys", "--node", "kce", "--json-in", #"{"kinds":1}"#) == 65)
+    #expect(try await status("CompleteID", "--node", "mo") == 64)
+    #expect(try await status("Nothing", "--node", "mo") == 66)
+
+    let file = try #require(try await cluster.files(in: cluster.phantoms(1, seed: 4)).first)
+    let bytes = try Data(contentsOf: URL(fileURLWithPath: file))
+    let header = #"{"file_name":"x.png","file_bytes":\#(bytes.count)}"#
+    #expect(
+      try await status("Store", "--node", "mo", "--bulk-in", file, "--json-in", header) == 0)
+    let listed = try await cluster.lines(of: ["ls", "--files"])
+    let id = try #require(listed.first { $0["file_name"]?.text == "x.png" }?["file_id"]?.text)
+    let out = cluster.directory.path("out")
+    let request = #"{"file_id":"\#(id)"}"#
+    // The second call keeps the existing file.
+    for code: Int32 in [0, 74] {
+      #expect(
+        try await status("GetFile", "--node", "mu", "--json-in", request, "--bulk-out", out)
+          == code)
+    }
+    #expect(try Data(contentsOf: URL(fileURLWithPath: out)) == bytes)
+    try await checkShortIDs(of: id, in: cluster)
   }
 
   private func checkShortIDs(of id: String, in cluster: TestCluster) async throws {

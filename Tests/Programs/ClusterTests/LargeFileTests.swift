@@ -7,13 +7,11 @@ import Testing
 /// Files that owner and user do not hold in memory.
 @Suite(.calls) struct LargeFileTests {
   @Test func aLargeFileIsStoredFoundReturnedAndRestored() async throws {
-    try await TestCluster.run(slaves: 4) { cluster in
-      for node in ["mo-1", "mu-1"] {
-        let file = "dev/config/\(node).toml"
-        try cluster.directory.write(
-          file, text: "whole_file_bytes = \(1 << 20)\n" + cluster.directory.text(file))
-        try await cluster.restart(node)
-      }
+    func limit(_ cluster: TestCluster) throws {
+      try cluster.add("whole_file_bytes = \(1 << 20)", to: "mo", "mu")
+    }
+    let options = TestCluster.oneMaster
+    try await TestCluster.run(slaves: 4, options: options, preparing: limit) { cluster in
       // Noise in the lower byte keeps the encrypted file above a master's window.
       let side = 512
       let noise = SystemEntropy().bytes(512 * 512)

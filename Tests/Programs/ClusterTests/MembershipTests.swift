@@ -48,7 +48,7 @@ extension InspectionTests {
       try await cluster.lines(of: ["status", "--wait", "60"])
       #expect(try await cluster.lines(of: ["upgrade"]).last?["level"]?.number == 3)
       #expect(ids.count == 3)
-      for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
+      #expect(try await cluster.identical(ids) == ids.count)
     }
   }
 
@@ -89,7 +89,7 @@ extension InspectionTests {
       try await cluster.eventually {
         try await cluster.run(["ls", "--all"]).lines.count { $0["type"]?.text == "file" } == 4
       }
-      for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
+      #expect(try await cluster.identical(ids) == ids.count)
     }
   }
 
@@ -109,7 +109,7 @@ extension InspectionTests {
       let listed = try await cluster.lines(of: ["node", "list"])
         .filter { $0["type"]?.text == "slave" }.map { $0["node"]?.text }
       #expect(listed == ["scs-1", "scs-2", "scs-6"])
-      for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
+      #expect(try await cluster.identical(ids) == ids.count)
       #expect(try await cluster.run(["node", "remove", "scs-9"]).status == 66)
       // The removed slave is neither started nor awaited.
       try await cluster.up()

@@ -1,6 +1,8 @@
 import Base
+import DevCluster
 import Foundation
 import ImageTestSupport
+import Logging
 import TestSupport
 import Testing
 
@@ -17,8 +19,12 @@ extension TestCluster {
 
   /// Kills those of the nodes that run.
   func halt(_ nodes: [String]) async throws {
-    for node in nodes {
-      try await run(["dev", "down", "--dir", directory.path("dev"), "--kill", node])
+    let cluster = try DevCluster.load(
+      DevFolder(directory.path("dev")), logger: Logger(label: "halt"))
+    try await blocking {
+      for node in nodes.compactMap({ try? cluster.node($0) }) {
+        _ = try cluster.processes.kill(node)
+      }
     }
   }
 
@@ -37,11 +43,12 @@ extension TestCluster {
       atPath: state(slave) + "/segments", toPath: directory.path(name))
   }
 
-  /// Restarts the slaves without their delay of deletions.
-  func destroyDeletionsAtOnce() async throws {
-    try directory.write("dev/config/scs.add.toml", text: "undo_days = 0\n")
-    try await up()
-    try await require(["sfmedir status --wait 120"])
+  /// Runs a cluster whose three slaves do not delay deletions.
+  static func destroyingAtOnce(
+    options: [String] = [], _ body: (TestCluster) async throws -> Void
+  ) async throws {
+    try await run(
+      slaves: 3, options: options, preparing: { try $0.add("undo_days = 0", to: "scs") }, body)
   }
 
   /// Runs `restore` or `check`, by default with all slaves and the cluster's own sheet.

@@ -96,16 +96,19 @@ import Testing
       let before = try await world(cluster)
 
       var outcomes: [String: Set<String>] = [:]
+      let requests = targets(record, campaign: campaign)
+      var unimplemented: Set<[String]> = []
       for thief in thieves + [thieves[0]] {
         for method in thief.permittedMethods {
-          for daemon in Self.daemons {
-            for fields in targets(record, campaign: campaign) {
+          for daemon in Self.daemons where !unimplemented.contains([method.name, daemon]) {
+            for fields in requests {
               let (code, replies) = await thief.attempt(method, fields, at: daemon)
               let leaks = secrets.contains { replies[...].firstOffset(of: $0) != nil }
               #expect(!leaks, "\(method.name) at \(daemon)")
               if code != .unimplemented && code != .unavailable {
                 outcomes[method.name, default: []].insert("\(code)")
               }
+              if code == .unimplemented { unimplemented.insert([method.name, daemon]) }
               if [.unimplemented, .unavailable, .deadlineExceeded].contains(code) { break }
             }
           }

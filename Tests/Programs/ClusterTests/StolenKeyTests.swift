@@ -176,8 +176,7 @@ enum SafetyCheck {
   }
 
   @Test func erasedShadowsThatReturnAreNamedAndOfficersHaveThemDestroyed() async throws {
-    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
-      try await cluster.destroyDeletionsAtOnce()
+    try await TestCluster.destroyingAtOnce(options: TestCluster.oneMaster) { cluster in
       let admin = cluster.admin
       let segments = cluster.state("scs-1") + "/segments"
       let erased = try await cluster.upload(cluster.phantoms(2)).values

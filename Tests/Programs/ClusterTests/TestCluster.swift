@@ -47,9 +47,14 @@ final class TestCluster: Sendable {
     self.arguments = arguments
     try Runtime.disk.createDirectories(directory.path("dev/config"), mode: 0o755)
     // A fetch must prove that the slaves have the file.
-    try directory.write("dev/config/mu.add.toml", text: "cache_bytes = 0\n")
-    for role in ["mcs", "witness"] {
-      try directory.write("dev/config/\(role).add.toml", text: Self.electionTimeout)
+    try add("cache_bytes = 0", to: "mu")
+    try add(Self.electionTimeout, to: "mcs", "witness")
+  }
+
+  /// Gives all daemons of these roles a setting at the next ``up()``.
+  func add(_ setting: String, to roles: String...) throws {
+    for file in roles.map({ "dev/config/\($0).add.toml" }) {
+      try directory.write(file, text: ((try? directory.text(file)) ?? "") + setting + "\n")
     }
   }
 
@@ -228,12 +233,16 @@ final class TestCluster: Sendable {
     #expect(Foundation.kill(pid_t(process), number) == 0)
   }
 
-  func phantoms(_ count: Int, seed: UInt64 = 1) async throws -> String {
-    let folder = directory.path("images-\(seed)")
-    try await lines(of: [
-      "dev", "phantom", "--out", folder, "--count", "\(count)", "--seed", "\(seed)",
-    ])
-    return folder
+  /// Writes the files of `sfmedir dev phantom`, and returns their folder. In a debug build, one of
+  /// the default size takes a tenth of a second.
+  func phantoms(
+    _ count: Int, seed: UInt64 = 1, side: Int = SafetyCheck.isFull ? Phantom.defaultSide : 64
+  ) async throws -> String {
+    for index in 0..<count {
+      let (name, bytes) = Phantom.file(seed: seed, index: index, side: side)
+      try directory.write("images-\(seed)/\(name)", bytes)
+    }
+    return directory.path("images-\(seed)")
   }
 
   func files(in folder: String) throws -> [String] {
