@@ -7,13 +7,16 @@ import Terminal
 
 /// The options that say how a table is read.
 package struct TableOptions: ParsableArguments, Sendable {
-  @Option(
-    help: ArgumentHelp("The file's character set, such as windows-1252.", valueName: "name"))
-  package var encoding: String?
-  @Option(help: ArgumentHelp("The sheet, if a workbook has several tables.", valueName: "name"))
-  package var sheet: String?
+  @Option(help: TableOptions.encodingHelp) package var encoding: String?
+  @Option(help: TableOptions.sheetHelp) package var sheet: String?
 
-  private static let maximumBytes = 256 << 20
+  static var encodingHelp: ArgumentHelp {
+    ArgumentHelp("The file's character set, such as windows-1252.", valueName: "name")
+  }
+  static var sheetHelp: ArgumentHelp {
+    ArgumentHelp("The sheet, if a workbook has several tables.", valueName: "name")
+  }
+  fileprivate static let maximumBytes = 256 << 20
 
   package init() {}
 
@@ -31,7 +34,9 @@ package struct CaseTableOptions: ParsableArguments, Sendable {
       "A CSV file or a workbook whose rows name the cases (docs/formats/tables.md).",
       valueName: "table"))
   package var from: String?
-  @OptionGroup var reading: TableOptions
+  // Not a nested group: in debug builds, each level multiplies the parser's checks by four.
+  @Option(help: TableOptions.encodingHelp) var encoding: String?
+  @Option(help: TableOptions.sheetHelp) var sheet: String?
 
   package init() {}
 
@@ -44,8 +49,8 @@ package struct CaseTableOptions: ParsableArguments, Sendable {
     -> CaseTable?
   {
     guard let from else { return nil }
-    let bytes = try reading.bytes(of: from)
-    var options = reading.options
+    let bytes = try Runtime.disk.read(from, maximumBytes: TableOptions.maximumBytes)
+    var options = InputTable.Options(encoding: encoding, sheet: sheet)
     options.isForChange = isForChange
     do {
       let table = try CaseTable(bytes, options, readsDates: readsDates)

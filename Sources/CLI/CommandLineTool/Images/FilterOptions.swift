@@ -41,8 +41,11 @@ struct FilterOptions: ParsableArguments, CustomReflectable, Sendable {
     }
   }
 
-  var customMirror: Mirror {
-    let options = Filter.all.compactMap { filter -> Mirror.Child? in
+  var customMirror: Mirror { Mirror(self, children: Self.options) }
+
+  /// The definitions of the options. The parser asks for them many times, and only reads them.
+  nonisolated(unsafe) private static let options: [Mirror.Child] =
+    Filter.all.compactMap { filter -> Mirror.Child? in
       guard let option = filter.option else { return nil }
       let help = ArgumentHelp(filter.help, valueName: filter.valueName)
       let name = NameSpecification.customLong(option)
@@ -51,8 +54,6 @@ struct FilterOptions: ParsableArguments, CustomReflectable, Sendable {
       }
       return (filter.name, Option<String?>(name: name, help: help))
     }
-    return Mirror(self, children: options)
-  }
 
   var isEmpty: Bool { values.values.allSatisfy(\.isEmpty) }
 
