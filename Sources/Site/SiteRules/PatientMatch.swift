@@ -196,8 +196,12 @@ public enum PatientMatch {
       && !namesSibling(old, new)
   }
 
-  /// Whether `old` is an unidentified patient who may be `new`. A record without aliases always is.
+  /// Whether `old` is an unidentified patient who may be `new`.
+  ///
+  /// A patient who was split off is not. The files and the order of such a study still name the
+  /// former patient, so a statement at it may be about either person.
   public static func identifies(_ old: PatientRecord, as new: PatientRecord) -> Bool {
+    if old.isNameless { return false }
     let known = new.traits
     return old.traits.allSatisfy { own in
       if own.isUnidentified { return known.contains { !$0.isUnidentified } }

@@ -70,6 +70,32 @@ import Testing
     #expect(try await fixture.openDoubts(of: study) == [])
   }
 
+  @Test(arguments: [Way.correction, .newUIDs, .move])
+  func aDiagnosisFromAfterASplitWaitsToo(way: Way) async throws {
+    try await giveAway(by: .split)
+    try await fixture.label(.id(misfiled.studyID), ["diagnosis": "B18.2"])
+    let study = try await giveAway(by: way)
+    #expect(try await fixture.parents(of: [study]) == [his.patientID])
+    #expect(try await fixture.values(Label.diagnosis, in: study) == [])
+    #expect(try await fixture.waitingTexts(at: study) == ["diagnosis: B18.2"])
+  }
+
+  @Test func aDiagnosisFromAfterASplitFollowsAMerge() async throws {
+    let stranger = try await fixture.decide(.split, [misfiled.studyID]).outcomes[0].ids[0]
+    try await fixture.label(.id(misfiled.studyID), ["diagnosis": "B18.2"])
+    try await fixture.decide(.merge, [stranger], into: his.patientID)
+    #expect(try await fixture.values(Label.diagnosis, in: misfiled) == ["B18.2"])
+  }
+
+  @Test func aDiagnosisFromAfterASplitDoesNotGoToThePersonInTheFiles() async throws {
+    try await giveAway(by: .split)
+    try await fixture.label(.id(misfiled.studyID), ["diagnosis": "B18.2"])
+    try await giveAway(by: .move)
+    // This split makes a second patient with the name and the id in the files.
+    try await giveAway(by: .split)
+    #expect(try await fixture.values(Label.diagnosis, in: misfiled) == [])
+  }
+
   @Test func aStudyWithoutStatementsGetsNoDoubt() async throws {
     try await fixture.label(.id(misfiled.studyID), ["contrast": "yes"])
     try await fixture.result(text)

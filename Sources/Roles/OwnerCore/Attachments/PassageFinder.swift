@@ -200,7 +200,9 @@ struct PassageFinder {
       {
         return .otherPerson
       }
-      return old.id == new.id ? .correction : .merge
+      if old.id == new.id { return .correction }
+      // Only staff can say that the statements at a study that was split off are about this person.
+      return areCorrected && old.record.isNameless ? .otherPerson : .merge
     }
     if register.areStrangers(old.id, new.id) { return .otherPerson }
     if isStated, PatientMatch.mends(old.stated, to: new.stated) { return .correction }

@@ -106,11 +106,12 @@ private struct StatementJourney {
     -> StatementLedger.Person
   {
     let id = passage.from.patient
+    let before = draft.before(.patient(id)).value(PatientRecord.self) ?? PatientRecord()
     guard try await ledger.areOne(id, passage.to.patient) else {
-      return ledger.person(id, of: objects)
+      // The files of a patient who was split off name the one person whom that patient is not.
+      return before.isNameless ? StatementLedger.Person(id: id) : ledger.person(id, of: objects)
     }
     // The patient has taken the name of the other person.
-    let before = draft.before(.patient(id)).value(PatientRecord.self) ?? PatientRecord()
     let after = PatientRegister(draft)[passage.to.patient] ?? PatientRecord()
     return ledger.person(named: before.aliases(missingIn: after))
   }
