@@ -46,11 +46,14 @@ extension Site {
   }
 
   /// Withholds the patients of the targets, or releases them.
-  package func withhold(_ targets: [SubjectTarget], _ withheld: Bool = true) async throws
-    -> [TargetOutcome]
-  {
+  ///
+  /// - Parameter onlyStudies: withholds the studies of the targets, but not their patients.
+  package func withhold(
+    _ targets: [SubjectTarget], _ withheld: Bool = true, onlyStudies: Bool = false
+  ) async throws -> [TargetOutcome] {
     try await change(ImageOwnerMethods.withhold, targets) {
-      WithholdRequest(command: command.bytes, targets: $0, withheld: withheld)
+      WithholdRequest(
+        command: command.bytes, targets: $0, withheld: withheld, onlyStudies: onlyStudies)
     }
   }
 

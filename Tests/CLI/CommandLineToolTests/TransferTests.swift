@@ -155,6 +155,17 @@ import Testing
     #expect(try await new.patient(present.studyID).record?.patientIDs == ["NEW", "OLD"])
   }
 
+  @Test func aFormerPatientsObjectionStaysWithTheCorrectedStudy() async throws {
+    try await store(1, .anna)
+    try await old.withhold("100")
+    let own = try await store(2, .bernd).reply
+    let corrected = try await store(1, .bernd).reply
+    try await take(export(old, to: "old"))
+    #expect(try await new.areWithheld([corrected, own]) == [true, false])
+    try await new.withhold("200", false)
+    #expect(try await new.areWithheld([corrected]) == [false])
+  }
+
   @Test func anImportEndsNoBlockOfItsOwnSite() async throws {
     let stored = try await store(1).reply
     try await old.pass("pixels")

@@ -35,10 +35,12 @@ struct AttachmentImport {
     try await removeLeftCopies()
   }
 
-  /// Records the objections that name files. Their studies must have their patients.
+  /// Withholds the studies whose files the objections name. Their present patients may not have
+  /// objected: a study keeps the objection of a former one.
   mutating func withhold() async throws {
     let targets = export.withheldDigests.map { SubjectTarget(name: .fileDigest($0)) }
-    for (digest, outcome) in zip(export.withheldDigests, try await owner.withhold(targets)) {
+    let outcomes = try await owner.withhold(targets, onlyStudies: true)
+    for (digest, outcome) in zip(export.withheldDigests, outcomes) {
       guard let failure = outcome.failure else { continue }
       failures.append(CommandFailure(failure.error, during: "recording an objection"))
       unprotected.insert(export.studyKeys[digest] ?? "")

@@ -119,7 +119,7 @@ struct ImportCommand: ClusterCommand {
     _ export: SiteExport, _ attachments: inout AttachmentImport, to outcomes: [UploadOutcome],
     at owner: Site
   ) async throws -> [CommandFailure] {
-    // An objection by a file is for its patient, so the studies must have theirs first.
+    // A hold may be for the patient of a file, so the studies must have theirs first.
     var problems = try await place(export.patients, of: outcomes, at: owner)
     for hold in export.retention.holdImports { problems += try await send(hold, to: owner) }
     try await attachments.withhold()

@@ -14,6 +14,7 @@ struct Withholding {
 
   private let request: WithholdRequest
   private let committer: Committer
+  private var isOnlyForStudies: Bool { request.withheld && request.onlyStudies }
 
   init(_ request: WithholdRequest, at owner: Owner, _ context: CallContext) {
     self.request = request
@@ -86,6 +87,7 @@ struct Withholding {
   ) throws -> Set<Consent> {
     guard case .patient(let id) = target.name else {
       let studies = try resolution.get().flatMap(draft.found.objects(of:)).map(\.lineage.study)
+      if isOnlyForStudies { return Set(studies.map { Consent(ownOf: $0, draft.naming) }) }
       return Set(Set(studies).map { Consent(of: $0, in: draft) })
     }
     guard id.utf8.count <= Label.maximumValueBytes else {
@@ -113,6 +115,7 @@ struct Withholding {
       if id.isEmpty { return [] }
       for token in tokens { draft.depend(onToken: token) }
     }
+    if isOnlyForStudies, typedID == nil { return [] }
     patients = Set(patients.map(register.survivor))
     var all: Set<Consent> = []
     if request.withheld {

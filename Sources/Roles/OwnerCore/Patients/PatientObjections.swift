@@ -18,6 +18,13 @@ package struct PatientConsent: Hashable {
     study = nil
   }
 
+  /// The consent on which only this study depends.
+  init(ownOf study: StudyID, _ naming: SiteNaming) {
+    token = naming.consentToken(unnamed: study)
+    patient = ""
+    self.study = study
+  }
+
   /// The consent on which a study depends by its own Patient ID. A placeholder must not withhold
   /// all who get it, so such a study has a consent of its own.
   init(of study: StudyID, in draft: Draft) {
