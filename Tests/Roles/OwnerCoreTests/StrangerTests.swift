@@ -104,6 +104,16 @@ import Testing
     #expect(moved.reverting(moved, to: confirmed) == confirmed)
   }
 
+  @Test func anObjectionReachesAPossibleTwinWhoHadNoStudyAtThatTime() async throws {
+    let twin = Person.anna.with([.patientID: "102"])
+    try await fixture.study(1, of: .anna)
+    try await fixture.study(2, of: twin)
+    try await fixture.study(2, of: .bernd)
+    try await fixture.withhold("100")
+    let later = try await fixture.study(3, of: twin)
+    #expect(try await fixture.areWithheld([later]) == [true])
+  }
+
   @Test func anObjectionAndItsReleaseNameTheOtherWithheldPatient() async throws {
     let her = try await fixture.study(1, of: .anna)
     let twin = try await fixture.study(2, of: Person.anna.with([.patientID: "102"]))

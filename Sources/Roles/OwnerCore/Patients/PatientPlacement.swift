@@ -95,9 +95,11 @@ struct PatientPlacement {
       id = try await register.freeID(usualID(in: study), else: values)
       register.write(PatientRecord(), of: id, isAdopted: true)
     }
+    // A patient without studies has missed the objections of those who may be the same person.
+    let isBack = register[id]?.doubtedPatients.isEmpty == false && !register.hasStudies(id)
     let isChanged = addAliases(to: id, isPresent: isPresent)
     try register.assign(study, to: id, stating: stated.id)
-    if isChanged { try await register.relate(id) }
+    if isChanged || isBack { try await register.relate(id) }
     return id
   }
 
