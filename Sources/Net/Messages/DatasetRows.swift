@@ -8,6 +8,8 @@ import Base
 public enum DatasetRows {
   public static let setType: UInt32 = 115
   public static let caseType: UInt32 = 116
+  /// The type of the row with a study's doubts. It has a token while staff must decide one.
+  public static let doubtsType: UInt32 = 20
   public static let idBytes = 8
   /// The most files of one case. Its row then still fits one commit and one message.
   public static let maximumFiles = 16_384

@@ -6,7 +6,7 @@ import SiteMessages
 extension StudyDoubts: TypedValue {
   /// The row is required, so that a daemon which cannot read it lets nothing of the study leave.
   public static let rowType = RowType(
-    20, of: Self.self, effect: .attached, history: .undoable, isRequired: true)
+    DatasetRows.doubtsType, of: Self.self, effect: .attached, history: .undoable, isRequired: true)
 
   /// The most open doubts of a study with one reason, and the most decided ones.
   package static let maximumCount = 32

@@ -81,6 +81,24 @@ import Testing
     #expect(try await !givesRemovedCopy())
   }
 
+  @Test func aDoubtAboutTheCorrectedStudyCoversTheFormerCopy() async throws {
+    try await sample.commit(row)
+    var corrected = SampleObject(2)
+    let study = RowFacts(parent: object.patient, consents: [corrected.consent])
+    corrected.commit.rows[2] = SealedRow(.study, corrected.study, study)
+    corrected.record.files[0].instanceToken = object.instance
+    corrected.commit.rows.append(object.removal)
+    try await sample.store(corrected)
+    let token = [UInt8](repeating: 5, count: ObjectLimits.tokenBytes)
+    var facts = RowFacts(parent: corrected.study, type: DatasetRows.doubtsType, effect: .attached)
+    facts.tokens = [token]
+    let doubts = SealedRow(.typed, token, facts)
+    try await sample.commit(doubts)
+    #expect(try await !givesRemovedCopy())
+    try await sample.commit(doubts.next { $0.tokens = [] })
+    #expect(try await givesRemovedCopy())
+  }
+
   @Test(arguments: [0, 1]) func theErasureOfOneOfItsFilesDropsACase(file: Int) async throws {
     try await sample.commit(row)
     let id = object.record.files[file].fileID

@@ -50,7 +50,8 @@ package struct DatasetTable: StateTable {
 
   /// Returns a removed copy of a file that a set keeps, or nil. The objection of each patient with
   /// a copy of its instance counts. If a correction has given the instance to another patient under
-  /// new UIDs, the copy would show it as the former one's, and is left out.
+  /// new UIDs, the copy would show it as the former one's, and is left out. So it is while the
+  /// instance's new study is in doubt, because readers see only the doubts of the copy's own study.
   package func removedCopy(of id: FileID, in objectID: ObjectID?) throws -> (
     ObjectFile, ObjectEntry
   )? {
@@ -65,10 +66,19 @@ package struct DatasetTable: StateTable {
       ?? others.reversed().max { $0.file.removedAtMilliseconds < $1.file.removedAtMilliseconds }
     for other in others {
       guard let place = try objectTable.entry(other.objectID) else { continue }
-      let isRefiled = other.objectID == latest?.objectID && place.patient != entry.patient
-      if place.isWithheld || isRefiled { return nil }
+      if place.isWithheld { return nil }
+      guard other.objectID == latest?.objectID else { continue }
+      if place.patient != entry.patient { return nil }
+      if let study = place.study, study != entry.study, try isInDoubt(study) { return nil }
     }
     return (copy.file, entry)
+  }
+
+  private func isInDoubt(_ study: StudyID) throws -> Bool {
+    try rows.typedRows(below: study.bytes).contains { name in
+      let facts = try rows.facts(.typed, name.id)
+      return facts.type == DatasetRows.doubtsType && !facts.deleted && !facts.tokens.isEmpty
+    }
   }
 
   /// Throws unless each file that a new row keeps is visible in its series. So no set loses a file
