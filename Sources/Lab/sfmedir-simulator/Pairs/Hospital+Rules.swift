@@ -18,7 +18,7 @@ extension Hospital {
       }
     }
     if let recipient = sight.recipient, sight.exit.isHandover {
-      for (person, name) in Truth.names.enumerated() where person != recipient {
+      for (person, name) in Truth.names.enumerated() where person != Truth.name(of: recipient) {
         let family = String(name.prefix { $0 != "^" })
         trace.expect(!sight.has(family), .person, "\(sight.exit) for \(recipient) names \(family)")
       }
@@ -84,7 +84,7 @@ private struct Rules {
     case .pseudonymisedForm:
       guard exit.isForResearch else { break }
       let ages = sight.objects(showing: study.body).map { $0.string(.age) }
-      let own = study.person < Truth.names.count ? Truth.age(of: study.person) : ""
+      let own = Truth.name(of: study.person).map(Truth.age(of:)) ?? ""
       forbid(ages.contains { $0 != nil && $0 != own }, .person, "leaves with a stranger's age")
     // A release must only not weaken the others, and the simulation does not judge rankings.
     case .release, .features: break

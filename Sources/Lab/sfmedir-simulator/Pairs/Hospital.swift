@@ -16,7 +16,7 @@ final class Hospital: @unchecked Sendable {
   struct Link {
     let path: String
     let code: String
-    let person: Int
+    var person: Int
   }
 
   private(set) var archive: Archive
@@ -142,16 +142,7 @@ final class Hospital: @unchecked Sendable {
       guard await sfmedir("patient move \(id) --to P\(person) --yes").isSuccess else { return }
       truth.give(number, to: person, under: "P\(person)")
       truth.studies[number].isMoved = true
-    case .split:
-      guard await sfmedir("patient split \(id) --yes").isSuccess else { return }
-      // Staff say only whose the study is not. If its file names somebody else, that stands.
-      let stated = study.version
-      if stated.person == study.person {
-        truth.give(number, to: 100 + fresh(), under: "")
-      } else {
-        truth.give(number, to: stated.person, under: stated.patientID)
-      }
-      truth.studies[number].isMoved = true
+    case .split: await split(study)
     case .merge: await merge(study.person)
     case .removal:
       guard await sfmedir("rm \(id)").isSuccess else { return }
@@ -208,6 +199,9 @@ final class Hospital: @unchecked Sendable {
     truth.studies[number].isFromPACS = throughPACS
     // A study that staff have moved stays, unless the correction names yet another person.
     if version.person != study.version.person {
+      if Truth.name(of: study.person) == nil, truth.mayWithhold(study) {
+        truth.possibleObjectors.insert(version.person)
+      }
       truth.give(number, to: version.person, under: version.patientID)
       truth.studies[number].isMoved = false
     }
@@ -232,6 +226,29 @@ final class Hospital: @unchecked Sendable {
     await sync()
   }
 
+  /// Says whose a study is not. If its file names somebody else, that stands.
+  private func split(_ study: Truth.Study) async {
+    let id = value("study_id", of: study)
+    guard await sfmedir("patient split \(id) --yes").isSuccess else { return }
+    let stated = study.version
+    let isOfNamesake = stated.hasSecondID && truth.haveNamesakes.contains(stated.person)
+    if stated.person != study.person, !isOfNamesake {
+      truth.give(study.number, to: stated.person, under: stated.patientID)
+    } else if stated.hasSecondID, await hasAlias(id) {
+      // A second Patient ID goes along, unless a replaced study keeps it for the former patient.
+      truth.haveNamesakes.insert(stated.person)
+      truth.give(study.number, to: Truth.namesake(of: stated.person), under: stated.patientID)
+    } else {
+      truth.give(study.number, to: 100 + fresh(), under: "")
+    }
+    truth.studies[study.number].isMoved = true
+  }
+
+  private func hasAlias(_ id: String) async -> Bool {
+    let shown = await sfmedir.expect("patient show \(id)")
+    return shown["patient"].first?.objects("aliases")?.isEmpty == false
+  }
+
   /// Gives a person a study under a second Patient ID, or else merges the two patients.
   private func merge(_ person: Int) async {
     if earlier == nil, truth.duplicates.insert(person).inserted {
@@ -240,7 +257,11 @@ final class Hospital: @unchecked Sendable {
       if Random.chance(0.5) { return }
     }
     let ids = ["P\(person)", "D\(person)"].shuffled(using: &scheduler.random)
-    await sfmedir("patient merge \(ids[0]) \(ids[1]) --yes")
+    guard await sfmedir("patient merge \(ids[0]) \(ids[1]) --yes").isSuccess else { return }
+    truth.joinNamesake(of: person)
+    for at in links.indices where links[at].person == Truth.namesake(of: person) {
+      links[at].person = person
+    }
   }
 
   private func decide(_ study: Truth.Study) async {

@@ -13,6 +13,8 @@ struct Truth {
     var series: Int
     var instance: Int
     var description: Int
+
+    var hasSecondID: Bool { patientID == "D\(person)" }
   }
 
   /// A report or a diagnosis.
@@ -40,7 +42,7 @@ struct Truth {
     var version: Version
     /// The version that the PACS may bring back.
     var former: Version?
-    /// Whose picture it is. After a split that is a person whom no file names.
+    /// Whose picture it is. After a split that may be a namesake, or a person whom no file names.
     var person: Int
     /// A Patient ID of that person.
     var patientID: String
@@ -87,9 +89,22 @@ struct Truth {
   /// The first study of each person never leaves that person.
   var studies: [Study] = []
   var objectors: Set<Int> = []
+  /// The people who may have got an objection with a study that was split off. Such a study has the
+  /// Patient ID of an objector, so its own person may be the one who has objected under that ID.
+  var possibleObjectors: Set<Int> = []
   /// The people who have got a study under a second Patient ID.
   var duplicates: Set<Int> = []
+  /// The people of whom staff have said that their second Patient ID is that of a namesake.
+  var haveNamesakes: Set<Int> = []
   var sets: [String] = []
+
+  /// Returns the other person who has the same name and birth date, and the second Patient ID.
+  static func namesake(of person: Int) -> Int { names.count + person }
+
+  /// Returns the index of a person's name, or nil for a person whom no file names.
+  static func name(of person: Int) -> Int? {
+    person < 2 * names.count ? person % names.count : nil
+  }
 
   static func birthDate(of person: Int) -> String { "19\(50 + 10 * person)0714" }
   static func sex(of person: Int) -> String { person == 1 ? "M" : "F" }
@@ -97,7 +112,9 @@ struct Truth {
   static func age(of person: Int) -> String { "0\(70 - 10 * person)Y" }
 
   /// Whether an objection may withhold the study. It keeps those of all its former people.
-  func mayWithhold(_ study: Study) -> Bool { !objectors.isDisjoint(with: study.people) }
+  func mayWithhold(_ study: Study) -> Bool {
+    !objectors.union(possibleObjectors).isDisjoint(with: study.people.compactMap(Self.name(of:)))
+  }
 
   /// Gives a study to a person.
   mutating func give(_ number: Int, to person: Int, under patientID: String) {
@@ -114,10 +131,24 @@ struct Truth {
     studies[number] = study
   }
 
+  /// Makes a person's namesake that person again, as a merge does.
+  mutating func joinNamesake(of person: Int) {
+    guard haveNamesakes.remove(person) != nil else { return }
+    let namesake = Self.namesake(of: person)
+    for study in studies {
+      for (at, statement) in study.statements.enumerated() where statement.people.contains(namesake)
+      {
+        studies[study.number].statements[at].people.insert(person)
+      }
+      if study.person == namesake { give(study.number, to: person, under: study.patientID) }
+    }
+  }
+
   /// Returns the state after `restore --before`, in which the stricter protections hold.
   func restored(to earlier: Truth) -> Truth {
     var result = earlier
     result.objectors = objectors
+    result.possibleObjectors = possibleObjectors
     for (number, later) in studies.enumerated().prefix(earlier.studies.count) {
       var study = earlier.studies[number]
       study.isWithheld = later.isWithheld || objectors.contains(study.person)
