@@ -34,11 +34,19 @@ struct Run {
     dup2(fileno(output), STDOUT_FILENO)
     dup2(fileno(output), STDERR_FILENO)
     alarm(Self.longestSeconds)
+    trace.beginSeed()
+    scheduler.run(seed: seed, scenario.play)
+    trace.finish()
+  }
+
+  /// Does in this process what all seeds of a scenario share. Each child continues from there.
+  static func prepare(_ scenario: Scenario) {
+    Models.load()
     DatabaseFile.register()
-    scheduler.run(seed: seed) {
-      await scenario.play()
-      trace.finish()
-    }
+    guard let preparation = scenario.preparation else { return }
+    alarm(longestSeconds)
+    scheduler.run(seed: 0, preparation)
+    alarm(0)
   }
 
   /// Reads the output of the ended child.

@@ -44,7 +44,7 @@ struct SimulatorCommand: ParsableCommand {
 
   func run() throws {
     Self.restartWithFixedEnvironment()
-    Models.load()
+    Run.prepare(scenario)
     var waiting = (0..<UInt64(seeds) * (twice ? 2 : 1))[...]
     var running: [pid_t: Run] = [:]
     var fingerprints: [UInt64: String] = [:]

@@ -28,6 +28,13 @@ final class Trace: @unchecked Sendable {
   /// A hash of all lines, and of the time and size of all packets.
   private var fingerprint: UInt64 = 0
   private var counts: [String: Int] = [:]
+  /// The lines of a scenario's preparation, which each seed prints; nil in the process of a seed.
+  private var sharedLines: [String]? = []
+
+  func beginSeed() {
+    for line in sharedLines.take() ?? [] { print(line) }
+    counts = [:]
+  }
 
   func addToFingerprint(_ value: UInt64) {
     fingerprint = SplitMix64.mixed(fingerprint ^ value &+ scheduler.now)
@@ -39,7 +46,12 @@ final class Trace: @unchecked Sendable {
     let indent = String(repeating: " ", count: max(0, 8 - time.count))
     let gap = String(repeating: " ", count: max(1, 12 - source.count))
     addToFingerprint(UInt64(Checksum.crc32c(Array(text.utf8))))
-    print("\(indent)\(time)  \(source)\(gap)\(text)")
+    let line = "\(indent)\(time)  \(source)\(gap)\(text)"
+    guard sharedLines == nil else {
+      sharedLines?.append(line)
+      return
+    }
+    print(line)
     fflush(nil)
   }
 
@@ -63,6 +75,10 @@ final class Trace: @unchecked Sendable {
   }
 
   func finish(violation: String = "") -> Never {
+    if let sharedLines {
+      print(sharedLines.joined(separator: "\n"))
+      exit(1)
+    }
     var all = JSONObject()
     for (name, count) in counts { all[name] = JSONValue(count) }
     all["simulated: seconds"] = JSONValue(scheduler.runningTime.components.seconds)

@@ -30,6 +30,7 @@ final class Scheduler: TaskExecutor, ExecutorFactory, @unchecked Sendable {
   private(set) var jobCount = 0
   var random = SplitMix64(seed: 0)
 
+  private var isRunning = false
   private var skippedNanoseconds: UInt64 = 0
   private var events = ObjectQueue()
   /// The jobs of ended processes. They are kept, because releasing them would run their
@@ -39,13 +40,18 @@ final class Scheduler: TaskExecutor, ExecutorFactory, @unchecked Sendable {
   /// The simulated time without the parts that ``skip(_:)`` has left out.
   var runningTime: Duration { .nanoseconds(now - skippedNanoseconds) }
 
-  /// Runs `main` and all that it starts. `main` must end the program.
-  func run(seed: UInt64, _ main: @escaping @Sendable () async -> Void) -> Never {
+  /// Runs `main` and all that it starts, until `main` returns. The next call continues the jobs that
+  /// are left.
+  func run(seed: UInt64, _ main: @escaping @Sendable () async -> Void) {
     random = SplitMix64(seed: seed)
     sfm_simulation_seed(random.next())
-    _createExecutors(factory: Self.self)
-    Task.detached(operation: main)
-    while let (time, next) = events.next() {
+    if jobCount == 0 { _createExecutors(factory: Self.self) }
+    isRunning = true
+    Task.detached { [self] in
+      await main()
+      isRunning = false
+    }
+    while isRunning, let (time, next) = events.next() {
       let event = unsafeDowncast(next, to: Event.self)
       now = max(now, time)
       current = event.process
@@ -64,7 +70,8 @@ final class Scheduler: TaskExecutor, ExecutorFactory, @unchecked Sendable {
       event.action()
       event.process?.host.finishJob()
     }
-    preconditionFailure("no job is left, but the workload has not ended")
+    precondition(!isRunning, "no job is left, but the workload has not ended")
+    current = nil
   }
 
   /// Adds a job. Jobs that are due within a few microseconds run in a random order.

@@ -35,11 +35,15 @@ final class Hospital: @unchecked Sendable {
   private var spent: Set<Event> = []
 
   private static let steps = 24
+  nonisolated(unsafe) private static var prepared: Hospital?
 
   var sfmedir: Shell { archive.cluster.sfmedir }
 
+  /// Installs the first cluster, which costs about as much as all steps of a seed.
+  static func prepare() async { prepared = await Hospital() }
+
   static func play() async {
-    let hospital = await Hospital()
+    let hospital = prepared!
     for person in [0, 1, 2, 0, Random.number(0...2)] { hospital.add(of: person, as: "P\(person)") }
     await hospital.sync()
     await hospital.shareAll()

@@ -75,7 +75,9 @@ struct Truth {
       people = [version.person]
     }
 
-    var uid: String { "1.8.\(version.study)" }
+    var uid: String { "1.8.\(Truth.salt).\(version.study)" }
+    var seriesUID: String { "1.9.\(Truth.salt).\(version.series)" }
+    var instanceUID: String { "1.10.\(Truth.salt).\(version.instance)" }
     var accession: String { "AN\(version.instance)" }
     var note: String { "Note\(number)n" }
     /// The first row of pixels, which a box covers, and the last one, which none does.
@@ -85,6 +87,9 @@ struct Truth {
 
   static let names = ["Albers^Anna", "Brandt^Bernd", "Conrad^Clara"]
   static let box = "0,0,16,4"
+  /// A part of all UIDs and birth dates. All seeds begin with the same keys, so without it their ids
+  /// would have the same order.
+  static let salt = Random.number(1...9999)
 
   /// The first study of each person never leaves that person.
   var studies: [Study] = []
@@ -106,7 +111,7 @@ struct Truth {
     person < 2 * names.count ? person % names.count : nil
   }
 
-  static func birthDate(of person: Int) -> String { "19\(50 + 10 * person)0714" }
+  static func birthDate(of person: Int) -> String { "19\(50 + 10 * person)07\(10 + salt % 19)" }
   static func sex(of person: Int) -> String { person == 1 ? "M" : "F" }
   /// The age, which tells the people apart in the pseudonymised form too.
   static func age(of person: Int) -> String { "0\(70 - 10 * person)Y" }
@@ -173,7 +178,7 @@ extension Truth.Study {
       .patientName: Truth.names[person], .birthDate: Truth.birthDate(of: person),
       .sex: Truth.sex(of: person), .age: Truth.age(of: person), .accession: accession,
       .studyDate: "202101\(10 + number)", DicomTag(0x0008, 0x0030, .tm): "120000", .studyUID: uid,
-      .seriesUID: "1.9.\(version.series)", .instanceUID: "1.10.\(version.instance)",
+      .seriesUID: seriesUID, .instanceUID: instanceUID,
       .seriesDescription: "V\(version.description)", .instanceNumber: "1",
       DicomTag(0x0020, 0x0032, .ds): "0\\0\\0", DicomTag(0x0020, 0x0037, .ds): "1\\0\\0\\0\\1\\0",
       DicomTag(0x0028, 0x0030, .ds): "1\\1",

@@ -7,6 +7,12 @@ struct Scenario: ExpressibleByArgument {
   let name: String
   let play: @Sendable () async -> Void
 
+  /// The beginning that is the same for all seeds, and so runs only once.
+  var preparation: (@Sendable () async -> Void)? {
+    guard name == "pairs" else { return nil }
+    return { await Hospital.prepare() }
+  }
+
   private static let all: KeyValuePairs<String, @Sendable () async -> Void> = [
     "random": playRandomly,
     "pairs": Hospital.play,
