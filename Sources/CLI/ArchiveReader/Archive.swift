@@ -146,6 +146,7 @@ package final class Archive {
       let filings = try site.filings(end.decisions) {
         try reader.forEachFact(in: end.laterBlocks, keys: keys, $0)
       }
+      try site.extendObjections(end.decisions)
       try site.keepObjections(end.decisions, of: filings)
       try site.keep(end.protections, along: filings)
       try site.endLogins()

@@ -2,6 +2,8 @@ import Base
 import ImagePipeline
 import MasterState
 import Messages
+import SiteMessages
+import SiteRules
 
 /// Where the pictures of a restored study were filed later, by a move, a merge or a correction.
 struct LaterFiling: Hashable {
@@ -57,6 +59,35 @@ extension RestoredSite {
       }
     }
     return filings.sorted { ($0.study + $0.laterStudy).hex < ($1.study + $1.laterStudy).hex }
+  }
+
+  /// Extends each later objection to the other Patient IDs that its patient has in the restored
+  /// state, and to those who may be the same person there. A later move may have taken these away.
+  func extendObjections(_ decisions: LaterDecisions) throws {
+    let stated = decisions.objections.compactMap(\.key)
+    let objected = Set(stated.filter { $0.scope == site && $0.rowKind == .consent }.map(\.id))
+    var ids: Set<String> = []
+    for token in objected {
+      if try table.present(RowName(.consent, token))?.facts?.withheld == true { continue }
+      for name in try state.typedRowIndex(of: site).names(.token(token)) {
+        guard let record = try row(name)?.value(PatientRecord.self) else { continue }
+        ids.formUnion(record.patientIDs)
+        for other in record.doubtedPatients {
+          let theirs = try row(PatientRecord.rowType.name(for: other.bytes))
+          ids.formUnion(theirs?.value(PatientRecord.self)?.patientIDs ?? [])
+        }
+      }
+    }
+    if ids.isEmpty { return }
+    let naming = try SiteNaming(site: site, keys: keys)
+    for id in ids {
+      let token = naming.consentToken(id).bytes
+      if objected.contains(token) { continue }
+      try edit(RowName(.consent, token), as: .withhold) { row in
+        row.facts.withheld = true
+        row.content.patient = id
+      }
+    }
   }
 
   /// Withholds the studies whose pictures came to an objector only after the restored time. They

@@ -23,9 +23,12 @@ import Testing
         return Set(lines.filter { $0["type"]?.text == "file" }.compactMap { $0["file_id"]?.text })
       }
       var ids: [String] = []
-      for number in 1...5 { ids.append(try await store(number)) }
+      for number in 1...7 { ids.append(try await store(number)) }
       #expect(try await leaving() == Set(ids))
-      try await cluster.require(["sfmedir admin web account nightly --role reader --days 1"])
+      try await cluster.require([
+        "sfmedir admin web account nightly --role reader --days 1",
+        "sfmedir patient merge \(ids[5]) \(ids[6]) --yes",
+      ])
       let moment = Runtime.clock.wallMilliseconds() + 1
 
       _ = try await store(2, [.patientID: "ID-9", .studyUID: "1.2.99"])
@@ -34,7 +37,9 @@ import Testing
         "sfmedir admin review \(ids[0]) --block", "sfmedir admin review \(copy) --block",
         "sfmedir admin study withhold --patient ID-9", "sfmedir rm \(ids[3])",
         "sfmedir admin review \(ids[4]) --add-box 0,0,8,8",
-        "sfmedir admin web revoke service-nightly",
+        // The objector loses the second Patient ID with its study, and gets both back.
+        "sfmedir patient move \(ids[6]) --to \(ids[4]) --yes",
+        "sfmedir admin study withhold \(ids[5])", "sfmedir admin web revoke service-nightly",
       ])
       try await cluster.down()
       try Runtime.disk.removeTree(cluster.state("mcs-1") + "/state.sqlite")
@@ -48,8 +53,8 @@ import Testing
       // The picture with the box leaves again when the owner has applied the decisions.
       try await cluster.eventually {
         let left = try await leaving()
-        try #require(left.isDisjoint(with: ids[..<3]))
-        return left == Set(ids[3...])
+        try #require(left.isDisjoint(with: ids[..<3] + ids[5...]))
+        return left == Set(ids[3...4])
       }
     }
   }
