@@ -189,13 +189,22 @@ final class Registrar: @unchecked Sendable {
 
   /// Checks that the page lists no study that is gone or withheld. It may lag by five seconds.
   private func checkPage() async {
-    await scheduler.sleep(for: .seconds(5))
-    let page = await doors.insist("GET", "/api/cases", query: [("limit", "500")]).text
-    guard await sfmedir("status")["cluster"].first?.bool("works") == true else { return }
-    trace.count("checks: page")
-    for study in people.studies
-    where study.state != .stored || people.persons[study.person].hasObjected {
-      trace.expect(!page.contains("\"\(study.uid)\""), .access, "the page lists \(study.uid)")
+    if await hiddenStudyOnPage() != nil {
+      await scheduler.sleep(for: .seconds(5))
+      if let uid = await hiddenStudyOnPage() {
+        guard await sfmedir("status")["cluster"].first?.bool("works") == true else { return }
+        trace.fail(.access, "the page lists \(uid)")
+      }
     }
+    trace.count("checks: page")
+  }
+
+  /// Returns the UID of a study that the page lists although it is gone or withheld.
+  private func hiddenStudyOnPage() async -> String? {
+    let page = await doors.insist("GET", "/api/cases", query: [("limit", "500")]).text
+    let hidden = people.studies.filter {
+      $0.state != .stored || people.persons[$0.person].hasObjected
+    }
+    return hidden.map(\.uid).first { page.contains("\"\($0)\"") }
   }
 }
