@@ -4,8 +4,8 @@ enum ConcurrencyRules {
   static func endlessLoops(in file: SourceFile) -> [Problem] {
     guard file.path.hasPrefix("Sources/"), !file.path.hasPrefix("Sources/Lab/") else { return [] }
     return file.lines.enumerated().compactMap { index, line in
-      let pausesForEver = line.contains("while (try? await") && line.contains("sleep")
-      guard pausesForEver || line.contains("while !Task.isCancelled") else { return nil }
+      let pausesForEver = line.has("while (try? await") && line.has("sleep")
+      guard pausesForEver || line.has("while !Task.isCancelled") else { return nil }
       return file.problem(index + 1, "a loop of its own: start a Worker")
     }
   }
@@ -13,7 +13,7 @@ enum ConcurrencyRules {
   /// Code of the product that reaches the machine without its runtime (docs/design/rpc.md#daemons).
   static func bypassesOfRuntime(in file: SourceFile) -> [Problem] {
     guard file.path.hasPrefix("Sources/"), file.path.hasSuffix(".swift"),
-      !machineParts.contains(where: file.path.contains)
+      !machineParts.contains(where: file.path[...].has)
     else { return [] }
     return file.lines.enumerated().compactMap { index, line in
       let words = line.utf8.split { !isPartOfName($0) }.map { String(decoding: $0, as: UTF8.self) }

@@ -34,7 +34,7 @@ struct DocumentRules {
   /// Comments and messages refer to documents by their path from the root.
   func documentProblems(in file: SourceFile) -> [Problem] {
     file.lines.enumerated().flatMap { index, line -> [Problem] in
-      guard line.utf8.count > 8, line.contains("docs/") else { return [] }
+      guard line.has("docs/") else { return [] }
       return line.split { !($0.isLetter || $0.isNumber || "/-_.#".contains($0)) }
         .map { $0.hasSuffix(".") ? $0.dropLast() : $0 }
         .filter { $0.hasPrefix("docs/") && !exists($0) }
@@ -106,7 +106,7 @@ struct DocumentRules {
   private static func parts(of text: Substring, from start: String, to end: String) -> [Substring] {
     var parts: [Substring] = []
     var rest = text
-    while let opening = rest.firstRange(of: start) {
+    while rest.has(start), let opening = rest.firstRange(of: start) {
       rest = rest[opening.upperBound...]
       guard let closing = rest.firstRange(of: end) else { break }
       parts.append(rest[..<closing.lowerBound])

@@ -158,7 +158,8 @@ enum LayoutRules {
     let indents = lines.map { line in
       line.allSatisfy(\.isWhitespace) ? nil : line.prefix { $0 == " " }.count
     }
-    return lines.indices.compactMap { start in
+    return lines.indices.compactMap { start -> Function? in
+      guard lines[start].has("def") else { return nil }
       let words = lines[start].split { !($0.isLetter || $0.isNumber || $0 == "_") }
       guard let keyword = words.firstIndex(of: "def"), keyword < 2, words.count > keyword + 1,
         keyword == 0 || words[0] == "async", let indent = indents[start]

@@ -15,7 +15,7 @@ enum PathRules {
   }
 
   private static func isHome(_ home: String, in line: Substring) -> Bool {
-    guard let range = line.firstRange(of: home) else { return false }
+    guard line.has(home), let range = line.firstRange(of: home) else { return false }
     // `cluster/work/` and `https://example.org/home/` are other folders.
     if let before = line[..<range.lowerBound].last,
       before.isLetter || before.isNumber || "/~._-}".contains(before)

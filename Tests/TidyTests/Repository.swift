@@ -73,7 +73,8 @@ struct SourceFile: Sendable {
   init(_ path: String, _ text: String, _ language: Language) {
     self.path = path
     self.language = language
-    var lines = text.split(separator: "\n", omittingEmptySubsequences: false)
+    var lines = text.utf8.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+      .map { Substring($0) }
     if lines.last == "" { lines.removeLast() }
     self.lines = lines
     tokens = language == .swift || language == .c ? Lexer.tokens(of: text, language) : []
@@ -81,12 +82,25 @@ struct SourceFile: Sendable {
 
   /// Generated files are exempt from the limits of length and from the search for unused names.
   var isGenerated: Bool {
-    path.contains(".pb-c.") || path.hasSuffix("Wire/registry.c")
-      || path.contains("Messages/Generated/")
+    path[...].has(".pb-c.") || path.hasSuffix("Wire/registry.c")
+      || path[...].has("Messages/Generated/")
   }
 
   func problem(_ line: Int, _ text: String) -> Problem {
     Problem(path: path, line: line, text: text)
+  }
+}
+
+extension Substring {
+  /// Searches bytes. `contains` compares characters, which is too slow for every line.
+  func has(_ part: String) -> Bool {
+    var text = self
+    var part = part
+    return text.withUTF8 { bytes in
+      part.withUTF8 { wanted in
+        bytes.indices.contains { bytes[$0] == wanted[0] && bytes[$0...].starts(with: wanted) }
+      }
+    }
   }
 }
 
