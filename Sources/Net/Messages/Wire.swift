@@ -34,31 +34,18 @@ public struct Arena: ~Copyable {
 
   func make<T>(_: T.Type, count: Int = 1) -> UnsafeMutablePointer<T> {
     // Encoding is limited by this program's own values, so running out is an error of this program.
-    guard let memory = sfm_arena_allocate(storage, MemoryLayout<T>.stride * max(count, 1)) else {
+    let size = MemoryLayout<T>.stride * (count > 1 ? count : 1)
+    guard let memory = sfm_arena_allocate(storage, size) else {
       preconditionFailure("encoding \(T.self) needs more than \(storage.pointee.limit) bytes")
     }
     return memory.assumingMemoryBound(to: T.self)
   }
 
   func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
-    let copy = make(UInt8.self, count: bytes.count)
-    bytes.withUnsafeBytes { source in
-      if let start = source.baseAddress {
-        UnsafeMutableRawPointer(copy).copyMemory(from: start, byteCount: source.count)
-      }
-    }
-    return ProtobufCBinaryData(len: bytes.count, data: copy)
-  }
-
-  func array<Source, Element>(
-    _ values: [Source], _ convert: (Source) -> Element
-  ) -> (UnsafeMutablePointer<Element>?, Int) {
-    if values.isEmpty { return (nil, 0) }
-    let copy = make(Element.self, count: values.count)
-    for (index, value) in values.enumerated() {
-      (copy + index).initialize(to: convert(value))
-    }
-    return (copy, values.count)
+    let count = bytes.count
+    let copy = make(UInt8.self, count: count)
+    if count > 0 { UnsafeMutableRawPointer(copy).copyMemory(from: bytes, byteCount: count) }
+    return ProtobufCBinaryData(len: count, data: copy)
   }
 }
 

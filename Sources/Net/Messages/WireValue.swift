@@ -26,11 +26,21 @@ extension Arena {
   package func copy<Value: WireValue>(
     _ values: inout [Value], _ fields: inout UnsafeMutablePointer<Value.Wire>?, _ count: inout Int
   ) throws(WireError) {
+    // Without optimization, ranges and `map` cost more than the copies, even for an empty field.
+    var index = 0
     if encodes {
-      (fields, count) = array(values) { $0.wire(in: self) }
-    } else {
-      values = try (0..<count).map { index throws(WireError) in
-        try Value(wire: fields![index], in: self)
+      count = values.count
+      fields = count == 0 ? nil : make(Value.Wire.self, count: count)
+      while index < count {
+        (fields! + index).initialize(to: values[index].wire(in: self))
+        index += 1
+      }
+    } else if count > 0 || values.count > 0 {
+      values = []
+      values.reserveCapacity(count)
+      while index < count {
+        values.append(try Value(wire: fields![index], in: self))
+        index += 1
       }
     }
   }
@@ -77,7 +87,7 @@ extension String: WireValue {
 
 extension [UInt8]: WireValue {
   public init(wire: ProtobufCBinaryData, in _: borrowing Arena) {
-    self = Array(UnsafeBufferPointer(start: wire.data, count: wire.len))
+    self = wire.len == 0 ? [] : Array(UnsafeBufferPointer(start: wire.data, count: wire.len))
   }
 
   public func wire(in arena: borrowing Arena) -> ProtobufCBinaryData { arena.bytes(self) }

@@ -63,6 +63,9 @@ public struct FittedPicture: Sendable {
     canvas = size == (side, side) ? content : Self.padded(content, side: side)
   }
 
+  /// The canvas with one byte for each pixel.
+  public var canvasBytes: [UInt8] { canvas.samples.map { UInt8(truncatingIfNeeded: $0) } }
+
   private static func padded(_ content: GrayImage, side: Int) -> GrayImage {
     let left = (side - content.width) / 2
     let top = (side - content.height) / 2
@@ -91,5 +94,14 @@ public struct FittedPicture: Sendable {
       return 0
     }
     return end((0..<256).reversed()) - end(0..<256) < 16
+  }
+}
+
+extension GrayImage {
+  /// Restores a canvas of the standard side from its ``FittedPicture/canvasBytes``.
+  public init(canvasBytes: [UInt8]) {
+    self.init(
+      width: ModelInput.canvasSide, height: ModelInput.canvasSide, bitsPerSample: 8,
+      samples: canvasBytes.map { UInt16($0) })
   }
 }

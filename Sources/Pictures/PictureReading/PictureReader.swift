@@ -206,16 +206,8 @@ private struct Answer {
 
   private func describe(_ image: GrayImage, by model: HashModel, in frame: inout ReaderFrame) {
     let fitted = FittedPicture(image)
-    frame.canvas = fitted.canvas.samples.map { UInt8(truncatingIfNeeded: $0) }
+    frame.canvas = fitted.canvasBytes
     frame.isNearlyConstant = fitted.isNearlyConstant
     frame.outputs = model.outputs(of: image, canvas: fitted.canvas).map(\.bitPattern)
-  }
-}
-
-extension GrayImage {
-  init(canvas: ArraySlice<UInt8>) {
-    self.init(
-      width: ModelInput.canvasSide, height: ModelInput.canvasSide, bitsPerSample: 8,
-      samples: canvas.map { UInt16($0) })
   }
 }

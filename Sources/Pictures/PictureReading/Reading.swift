@@ -204,7 +204,7 @@ extension Reading.Picture {
     try require(given.canvas.count == PictureReader.canvasBytes)
     try require(given.outputs.count == model.codeBits)
     description = model.description(
-      canvas: GrayImage(canvas: given.canvas[...]),
+      canvas: GrayImage(canvasBytes: given.canvas),
       outputs: given.outputs.map(Float.init(bitPattern:)), isNearlyConstant: given.isNearlyConstant)
   }
 }
