@@ -189,7 +189,8 @@ package.targets += layer(
   .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom", "DicomWeb", "TestScheduling"]),
   .testTarget(name: "InferenceTests", dependencies: ["Base", "Inference", "Similarity",
     "TestScheduling"]),
-  .testTarget(name: "ImagingTests", dependencies: ["Base", "Dicom", "Imaging", "TestScheduling"]),
+  .testTarget(name: "ImagingTests", dependencies: ["Base", "CZlib", "Dicom", "Imaging",
+    "TestScheduling"]),
   .testTarget(name: "PictureReadingTests", dependencies: ["Base", "CArchive", "Dicom",
     "ImageTestSupport", "Imaging", "Messages", "PictureReading", "RPC", "Similarity",
     "SiteMessages", "TestScheduling", "TestSupport"]),
@@ -645,8 +646,8 @@ if Context.environment["FUZZ"] != nil {
   let files = (pictures + ["DicomTests/DicomFuzz", "DicomTests/Samples",
     "DicomNetworkTests/NetworkFuzz"]).map { "Pictures/\($0).swift" }
   // With their own dependencies, these are all modules that those files import.
-  let parsers: [Target.Dependency] = ["Buckets", "Campaigns", "ClusterClient", "DicomNetwork",
-    "Federation", "KeyControl", "SegmentStore", "WebServer", "Words"]
+  let parsers: [Target.Dependency] = ["Buckets", "CZlib", "Campaigns", "ClusterClient",
+    "DicomNetwork", "Federation", "KeyControl", "SegmentStore", "WebServer", "Words"]
   package.targets.removeAll { $0.isTest || $0.path?.hasPrefix("Tests/") == true }
   package.products.append(.executable(name: "Fuzz", targets: ["Fuzz"]))
   package.targets.append(

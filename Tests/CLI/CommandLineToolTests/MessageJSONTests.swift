@@ -22,13 +22,17 @@ import Testing
   }
 
   @Test func everyMessageSurvivesItsJSON() throws {
-    func check<Message: WireMessage>(_: Message.Type) throws {
-      for message in Message().extremes(depth: 2) where message.encoded().count < 1000 {
+    func check<Message: WireMessage>(_: Message.Type, depth: Int) throws {
+      for message in Message().extremes(depth: depth) where message.encoded().count < 1000 {
         let json = try JSONValue(parsing: JSONObject(of: message).line)
         #expect(try Message(json: json).encoded() == message.encoded(), "\(json.text)")
       }
     }
-    for type in registeredMessageTypes + registeredSiteMessageTypes { try check(type) }
+    for type in registeredMessageTypes + registeredSiteMessageTypes { try check(type, depth: 1) }
+    // Inner messages are in that list too. These have them in a oneof, a list and a plain field.
+    try check(QueryReply.self, depth: 2)
+    try check(ListMastersReply.self, depth: 2)
+    try check(SealedRow.self, depth: 2)
   }
 
   @Test(arguments: [

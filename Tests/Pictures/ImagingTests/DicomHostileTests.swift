@@ -67,7 +67,8 @@ import Testing
     var file = TestDicom(syntax: syntax)
     let opening = file.element(0x08, 0x1140, "SQ", [], length: 0xFFFF_FFFF)
     let itemOpening = file.u16(0xFFFE) + file.u16(0xE000) + file.u32(0xFFFF_FFFF)
-    file.before = (0..<200_000).flatMap { _ in opening + itemOpening }
+    file.before = opening + itemOpening
+    for _ in 0..<18 { file.before += file.before }
     #expect(refusal(file.encoded()) == .corrupt(DicomError.tooLarge.description))
     // With defined lengths, the deep part is skipped.
     var content = file.text(0x08, 0x60, "CS", "MR")

@@ -1,3 +1,4 @@
+import CZlib
 import Imaging
 
 /// A PNG file for every variant that the encoder of the package does not write.
@@ -91,12 +92,7 @@ func big32(_ value: Int) -> [UInt8] {
 }
 
 func crc32(_ bytes: [UInt8]) -> UInt32 {
-  var crc: UInt32 = 0xFFFF_FFFF
-  for byte in bytes {
-    crc ^= UInt32(byte)
-    for _ in 0..<8 { crc = crc & 1 == 1 ? crc >> 1 ^ 0xEDB8_8320 : crc >> 1 }
-  }
-  return ~crc
+  UInt32(CZlib.crc32(0, bytes, UInt32(bytes.count)))
 }
 
 /// Stored blocks of deflate without a wrapper.

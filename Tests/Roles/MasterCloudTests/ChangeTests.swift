@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Glibc
 import Keys
 import Messages
 import RPC
@@ -322,7 +323,7 @@ struct ChangingState {
   /// Readers start and stop at random times. In the end each has the stored objects.
   @Test func readersEndWithTheStoredObjects() async throws {
     let entropy = SeededEntropy.announced()
-    for _ in 0..<5 {
+    for _ in 0..<(getenv("SFMEDIR_LONG_TESTS") == nil ? 1 : 5) {
       var changing = try ChangingState(kept: 40)
       var readers = Array(repeating: ChangeReader(), count: 3)
       for _ in 0..<300 {

@@ -132,10 +132,11 @@ import Testing
     #expect(try await erasure(of: later.study) == 0)
   }
 
-  @Test func aPatientWithFiveThousandStudiesCannotChangeWhileSheIsErased() async throws {
+  /// One step of an erasure takes 1,000 files.
+  @Test func aPatientWithManyStudiesCannotChangeWhileSheIsErased() async throws {
     var studies: [[UInt8]] = []
     var commands: [LogCommand] = []
-    for seed in UInt64(10)..<5010 {
+    for seed in UInt64(10)..<1110 {
       var object = SampleObject(seed: seed, contents: [[UInt8](repeating: 1, count: 16)])
       object.commit.rows[2].facts?.parent = her.patient
       commands += object.upload().map { LogCommand(command: $0) }
@@ -147,7 +148,7 @@ import Testing
     let last = try #require(await sample.rows().first { $0.id == studies.last })
     #expect(try await sample.refusal(of: last.next { $0.parent = him.patient }) == .rowChanged)
     #expect(try await sample.refusal(of: study(of: him, movedTo: her.patient)) == .rowChanged)
-    #expect(try await carryOut(order(studies)) == 5000)
+    #expect(try await carryOut(order(studies)) == 1100)
     #expect(try await stored() == [him.id])
   }
 

@@ -182,19 +182,19 @@ import Testing
         .commitRows(CommitRows(site: "main", commit: RowCommit([object.removal]))),
         .setCodes(SetCodes(site: "main", objects: [object.recoding(MaskedCode(test: 1))])),
         .resealThreshold(ResealThreshold(objectID: object.id, epoch: 1)),
-        .forgetHistory(ForgetHistory()), .erase(object.id),
+        .forgetHistory(ForgetHistory()), .keepAudit(KeepAudit()), .erase(object.id),
       ]
     let order = ErasureOrder(number: 77, site: "main", wholeSite: true)
+    let past = (object.upload() + [late[0]]).map { LogCommand(command: $0) }
+    var seen: Set<[UInt8]> = []
     for command in commands {
-      // Variants of other kinds of commands start with another field number.
-      let field = LogCommand(command: command).encoded().prefix(1)
-      for variant in LogCommand(command: command).extremes(depth: 5)
-      where LogCommand(command: variant.command).encoded().starts(with: field) {
+      for variant in LogCommand(command: command).extremes(depth: 5, keepsCase: true) {
         // The others are refused before they reach a table.
         guard RecordRules.isPlausible(variant) else { continue }
+        // A narrow field cuts many extreme numbers to one value.
+        guard seen.insert(variant.encoded()).inserted else { continue }
         let fresh = try await SampleState()
-        _ = try await fresh.state.apply(
-          (object.upload() + [late[0]]).map { LogCommand(command: $0) } + [variant], first: 1)
+        _ = try await fresh.state.apply(past + [variant], first: 1)
 
         try await fresh.apply(.eraseFiles(EraseFiles(order: order)))
         #expect(try await fresh.state.sites().first { $0.site == "main" }?.files == 0)

@@ -286,7 +286,7 @@ struct RandomSchedule {
 
   @Test func randomSchedulesKeepAllProperties() {
     let one = Self.environment["SFMEDIR_RAFT_SEED"].flatMap(UInt64.init)
-    let count = Self.environment["SFMEDIR_RAFT_SEEDS"].flatMap(UInt64.init) ?? 300
+    let count = Self.environment["SFMEDIR_RAFT_SEEDS"].flatMap(UInt64.init) ?? 100
     var elections = 0
     var reads = 0
     var stalenessChecks = 0

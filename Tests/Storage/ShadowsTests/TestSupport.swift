@@ -39,42 +39,62 @@ struct ShakeStream: MatrixByteSource {
 
   private mutating func permute() {
     var register: UInt8 = 1
-    for _ in 0..<24 {
-      theta()
-      rhoPiChi()
-      for j in 0..<7 {
+    var row = [UInt64](repeating: 0, count: 5)
+    forEachIndex(24) { _ in
+      Self.theta(&state, &row)
+      Self.rhoPiChi(&state, &row)
+      forEachIndex(7) { j in
         if register & 1 == 1 { state[0] ^= 1 << ((1 << UInt64(j)) - 1) }
         register = register & 0x80 == 0 ? register << 1 : register << 1 ^ 0x71
       }
     }
   }
 
-  private mutating func theta() {
-    let parity = (0..<5).map { x in (0..<5).reduce(UInt64(0)) { $0 ^ state[x + 5 * $1] } }
-    for x in 0..<5 {
-      let right = parity[(x + 1) % 5]
-      let change = parity[(x + 4) % 5] ^ (right << 1 | right >> 63)
-      for y in 0..<5 { state[x + 5 * y] ^= change }
+  private typealias Lanes = UnsafeMutablePointer<UInt64>
+
+  private static func theta(_ state: Lanes, _ parity: Lanes) {
+    forEachIndex(5) { x in parity[x] = 0 }
+    forEachIndex(25) { at in parity[at % 5] ^= state[at] }
+    forEachIndex(25) { at in
+      let right: UInt64 = parity[(at + 1) % 5]
+      let rotated: UInt64 = right &<< 1 | right &>> 63
+      state[at] ^= parity[(at + 4) % 5] ^ rotated
     }
   }
 
-  private mutating func rhoPiChi() {
+  private static func rhoPiChi(_ state: Lanes, _ row: Lanes) {
     var x = 1
     var y = 0
+    var shift: UInt64 = 0
+    var step: UInt64 = 0
     var current = state[1]
-    for step in 1...24 {
+    forEachIndex(24) { _ in
       let nextY = (2 * x + 3 * y) % 5
       x = y
       y = nextY
-      let shift = UInt64(step * (step + 1) / 2 % 64)
-      let rotated = current << shift | current >> ((64 - shift) % 64)
+      step += 1
+      shift = (shift + step) % 64
+      let rotated: UInt64 = current &<< shift | current &>> (64 - shift)
       current = state[x + 5 * y]
       state[x + 5 * y] = rotated
     }
-    for y in 0..<5 {
-      let row = Array(state[5 * y..<5 * y + 5])
-      for x in 0..<5 { state[x + 5 * y] = row[x] ^ (~row[(x + 1) % 5] & row[(x + 2) % 5]) }
+    forEachIndex(5) { y in
+      let lanes = state + 5 * y
+      forEachIndex(5) { x in row[x] = lanes[x] }
+      forEachIndex(5) { x in
+        let masked: UInt64 = ~row[(x + 1) % 5] & row[(x + 2) % 5]
+        lanes[x] = row[x] ^ masked
+      }
     }
+  }
+}
+
+/// Without optimization, a loop over a range takes many times as long.
+private func forEachIndex(_ count: Int, _ body: (Int) -> Void) {
+  var index = 0
+  while index < count {
+    body(index)
+    index += 1
   }
 }
 

@@ -12,11 +12,12 @@ extension WireMessage {
   ///
   /// protobuf-c does not merge inner messages of a oneof. There the added field also repeats the
   /// content of the original.
-  public func extremes(depth: Int = 4) -> [Self] {
+  ///
+  /// - Parameter keepsCase: omits the other messages of this message's own oneof.
+  public func extremes(depth: Int = 4, keepsCase: Bool = false) -> [Self] {
     let bytes = encoded()
-    return ExtremeFields.suffixes(of: Self.descriptor, bytes, depth: depth).compactMap {
-      try? Self(decoding: bytes + $0)
-    }
+    return ExtremeFields.suffixes(of: Self.descriptor, bytes, depth: depth, keepsCase: keepsCase)
+      .compactMap { try? Self(decoding: bytes + $0) }
   }
 }
 
@@ -33,7 +34,8 @@ private enum ExtremeFields {
   ]
 
   static func suffixes(
-    of message: UnsafePointer<ProtobufCMessageDescriptor>, _ bytes: [UInt8], depth: Int
+    of message: UnsafePointer<ProtobufCMessageDescriptor>, _ bytes: [UInt8], depth: Int,
+    keepsCase: Bool = false
   ) -> [[UInt8]] {
     guard depth > 0 else { return [] }
     var suffixes: [[UInt8]] = []
@@ -44,10 +46,12 @@ private enum ExtremeFields {
       case PROTOBUF_C_TYPE_STRING: suffixes += texts.map { lengthDelimited(number, $0) }
       case PROTOBUF_C_TYPE_BYTES: suffixes += blobs.map { lengthDelimited(number, $0) }
       case PROTOBUF_C_TYPE_MESSAGE:
-        suffixes.append(lengthDelimited(number, []))
         let inner = field.descriptor.assumingMemoryBound(to: ProtobufCMessageDescriptor.self)
         let isInOneof = field.flags & PROTOBUF_C_FIELD_FLAG_ONEOF.rawValue != 0
-        let own = isInOneof ? content(of: field.id, in: bytes) : []
+        let present = isInOneof ? content(of: field.id, in: bytes) : []
+        if keepsCase, present == nil { continue }
+        let own = present ?? []
+        suffixes.append(lengthDelimited(number, []))
         suffixes += Self.suffixes(of: inner, own, depth: depth - 1).map {
           lengthDelimited(number, own + $0)
         }
@@ -57,10 +61,10 @@ private enum ExtremeFields {
     return suffixes
   }
 
-  /// The content of the last inner message with this number; empty if there is none.
-  private static func content(of number: UInt32, in bytes: [UInt8]) -> [UInt8] {
+  /// The content of the last inner message with this number; nil if there is none.
+  private static func content(of number: UInt32, in bytes: [UInt8]) -> [UInt8]? {
     var rest = bytes[...]
-    var content = [UInt8]()
+    var content: [UInt8]?
     func next() -> UInt64 {
       let length = rest.prefix { $0 >= 0x80 }.count + 1
       defer { rest = rest.dropFirst(length) }
