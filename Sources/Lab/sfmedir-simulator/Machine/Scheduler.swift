@@ -40,8 +40,8 @@ final class Scheduler: TaskExecutor, ExecutorFactory, @unchecked Sendable {
   /// The simulated time without the parts that ``skip(_:)`` has left out.
   var runningTime: Duration { .nanoseconds(now - skippedNanoseconds) }
 
-  /// Runs `main` and all that it starts, until `main` returns. The next call continues the jobs that
-  /// are left.
+  /// Runs `main` and all that it starts, until `main` returns. The next call continues the jobs
+  /// that are left.
   func run(seed: UInt64, _ main: @escaping @Sendable () async -> Void) {
     random = SplitMix64(seed: seed)
     sfm_simulation_seed(random.next())

@@ -87,8 +87,8 @@ struct Truth {
 
   static let names = ["Albers^Anna", "Brandt^Bernd", "Conrad^Clara"]
   static let box = "0,0,16,4"
-  /// A part of all UIDs and birth dates. All seeds begin with the same keys, so without it their ids
-  /// would have the same order.
+  /// A part of all UIDs and birth dates. All seeds begin with the same keys, so without it their
+  /// ids would have the same order.
   static let salt = Random.number(1...9999)
 
   /// The first study of each person never leaves that person.
