@@ -5,7 +5,7 @@ import Testing
 /// The whole cluster in simulated time. `make check WHAT=simulation` runs many more seeds.
 @Suite(.calls, .serialized) struct ClusterSimulationTests {
   @Test func aRandomRunKeepsAllPromises() async throws {
-    try await simulate("--seeds", "2")
+    try await simulate("random")
   }
 
   @Test func noPairOfFeaturesBreaksARule() async throws {
