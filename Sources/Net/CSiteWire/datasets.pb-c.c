@@ -474,7 +474,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dataset_file_labels__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dataset_file_labels__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__dataset_case__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__dataset_case__field_descriptors[19] =
 {
   {
     "number",
@@ -692,6 +692,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dataset_case__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lacks_targets",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DatasetCase, lacks_targets),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__dataset_case__field_indices_by_name[] = {
   3,   /* field[3] = central */
@@ -702,6 +714,7 @@ static const unsigned sfmedir__v1__dataset_case__field_indices_by_name[] = {
   11,   /* field[11] = format */
   17,   /* field[17] = is_compressed */
   8,   /* field[8] = labels */
+  18,   /* field[18] = lacks_targets */
   12,   /* field[12] = modality */
   0,   /* field[0] = number */
   16,   /* field[16] = painting */
@@ -716,7 +729,7 @@ static const unsigned sfmedir__v1__dataset_case__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__dataset_case__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 18 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__dataset_case__descriptor =
 {
@@ -726,7 +739,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dataset_case__descriptor =
   "Sfmedir__V1__DatasetCase",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DatasetCase),
-  18,
+  19,
   sfmedir__v1__dataset_case__field_descriptors,
   sfmedir__v1__dataset_case__field_indices_by_name,
   1,  sfmedir__v1__dataset_case__number_ranges,

@@ -4980,7 +4980,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_pixels_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_pixels_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descriptors[4] =
 {
   {
     "command",
@@ -5018,16 +5018,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "only_studies",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WithholdRequest, only_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__withhold_request__field_indices_by_name[] = {
   0,   /* field[0] = command */
+  3,   /* field[3] = only_studies */
   1,   /* field[1] = targets */
   2,   /* field[2] = withheld */
 };
 static const ProtobufCIntRange sfmedir__v1__withhold_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor =
 {
@@ -5037,7 +5050,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor =
   "Sfmedir__V1__WithholdRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WithholdRequest),
-  3,
+  4,
   sfmedir__v1__withhold_request__field_descriptors,
   sfmedir__v1__withhold_request__field_indices_by_name,
   1,  sfmedir__v1__withhold_request__number_ranges,
@@ -6875,7 +6888,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_out_import__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_out_import__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__carried__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__carried__field_descriptors[9] =
 {
   {
     "subjects",
@@ -6973,12 +6986,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__carried__field_descriptors[8]
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "former_alias",
+    136,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, former_alias),
+    &sfmedir__v1__patient_alias__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__carried__field_indices_by_name[] = {
   4,   /* field[4] = dataset */
   5,   /* field[5] = dataset_case */
   1,   /* field[1] = decision */
   2,   /* field[2] = doubt */
+  8,   /* field[8] = former_alias */
   7,   /* field[7] = kept_statements */
   6,   /* field[6] = removed_file */
   0,   /* field[0] = subjects */
@@ -6988,7 +7014,7 @@ static const ProtobufCIntRange sfmedir__v1__carried__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 135, 7 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__carried__descriptor =
 {
@@ -6998,7 +7024,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__carried__descriptor =
   "Sfmedir__V1__Carried",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Carried),
-  8,
+  9,
   sfmedir__v1__carried__field_descriptors,
   sfmedir__v1__carried__field_indices_by_name,
   2,  sfmedir__v1__carried__number_ranges,
@@ -7826,7 +7852,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__job_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__job_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[28] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[29] =
 {
   {
     "node",
@@ -8153,6 +8179,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "doubts_problem",
+    141,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, doubts_problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "heads_with_objectors",
     145,
     PROTOBUF_C_LABEL_REPEATED,
@@ -8168,6 +8206,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
   8,   /* field[8] = code_space */
+  27,   /* field[27] = doubts_problem */
   13,   /* field[13] = encoder_name */
   18,   /* field[18] = encoder_problem */
   14,   /* field[14] = encoder_version */
@@ -8176,7 +8215,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   21,   /* field[21] = findings */
   24,   /* field[24] = further_encoders */
   16,   /* field[16] = heads */
-  27,   /* field[27] = heads_with_objectors */
+  28,   /* field[28] = heads_with_objectors */
   3,   /* field[3] = image_key_version */
   11,   /* field[11] = index_complete_milliseconds */
   4,   /* field[4] = index_key_version */
@@ -8203,8 +8242,8 @@ static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[7 +
   { 45, 22 },
   { 50, 24 },
   { 140, 26 },
-  { 145, 27 },
-  { 0, 28 }
+  { 145, 28 },
+  { 0, 29 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -8214,7 +8253,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  28,
+  29,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
   7,  sfmedir__v1__node_status_reply__number_ranges,

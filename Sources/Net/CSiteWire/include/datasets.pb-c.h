@@ -221,10 +221,14 @@ struct  Sfmedir__V1__DatasetCase
    * Whether a DICOM file must be converted before its pixels can be read.
    */
   protobuf_c_boolean is_compressed;
+  /*
+   * Whether the case has further diagnoses, which stay at the site.
+   */
+  protobuf_c_boolean lacks_targets;
 };
 #define SFMEDIR__V1__DATASET_CASE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dataset_case__descriptor) \
-    , 0, {0,NULL}, {0,NULL}, 0, 0, SFMEDIR__V1__DATASET_SPLIT__DATASET_SPLIT_UNSPECIFIED, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0 }
+    , 0, {0,NULL}, {0,NULL}, 0, 0, SFMEDIR__V1__DATASET_SPLIT__DATASET_SPLIT_UNSPECIFIED, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0 }
 
 
 /*

@@ -1628,10 +1628,15 @@ struct  Sfmedir__V1__WithholdRequest
    * True withholds the patients, and false releases them.
    */
   protobuf_c_boolean withheld;
+  /*
+   * Withholds only the studies that the targets name, because the objector may be a former patient
+   * of theirs. A release and a Patient ID ignore this field.
+   */
+  protobuf_c_boolean only_studies;
 };
 #define SFMEDIR__V1__WITHHOLD_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__withhold_request__descriptor) \
-    , {0,NULL}, 0,NULL, 0 }
+    , {0,NULL}, 0,NULL, 0, 0 }
 
 
 /*
@@ -2259,7 +2264,8 @@ typedef enum {
   SFMEDIR__V1__CARRIED__VALUE_DATASET = 5,
   SFMEDIR__V1__CARRIED__VALUE_DATASET_CASE = 6,
   SFMEDIR__V1__CARRIED__VALUE_REMOVED_FILE = 7,
-  SFMEDIR__V1__CARRIED__VALUE_KEPT_STATEMENTS = 135
+  SFMEDIR__V1__CARRIED__VALUE_KEPT_STATEMENTS = 135,
+  SFMEDIR__V1__CARRIED__VALUE_FORMER_ALIAS = 136
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__CARRIED__VALUE__CASE)
 } Sfmedir__V1__Carried__ValueCase;
 
@@ -2284,6 +2290,7 @@ struct  Sfmedir__V1__Carried
     Sfmedir__V1__CarriedResult *waiting_result;
     Sfmedir__V1__Dataset *dataset;
     Sfmedir__V1__KeptStatements *kept_statements;
+    Sfmedir__V1__PatientAlias *former_alias;
   };
 };
 #define SFMEDIR__V1__CARRIED__INIT \
@@ -2637,6 +2644,10 @@ struct  Sfmedir__V1__NodeStatusReply
    */
   uint64_t studies_in_doubt;
   /*
+   * Why the owner could not count these studies, or empty.
+   */
+  char *doubts_problem;
+  /*
    * The campaigns of the latest pooled heads that have learned from a patient who is withheld now;
    * only from an owner.
    */
@@ -2645,7 +2656,7 @@ struct  Sfmedir__V1__NodeStatusReply
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*

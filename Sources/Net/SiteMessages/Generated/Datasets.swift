@@ -152,6 +152,7 @@ public struct DatasetCase: WireMessage, Equatable {
   public var year: UInt32 = 0
   public var painting: [UInt8] = []
   public var isCompressed: Bool = false
+  public var lacksTargets: Bool = false
 
   public init() {}
   public init(
@@ -159,7 +160,8 @@ public struct DatasetCase: WireMessage, Equatable {
     person: UInt32 = 0, split: DatasetSplit = DatasetSplit(rawValue: 0), targets: [String] = [],
     classes: [UInt32] = [], labels: [Label] = [], fileLabels: [DatasetFileLabels] = [],
     slices: UInt32 = 0, format: String = "", modality: String = "", device: String = "",
-    site: String = "", year: UInt32 = 0, painting: [UInt8] = [], isCompressed: Bool = false
+    site: String = "", year: UInt32 = 0, painting: [UInt8] = [], isCompressed: Bool = false,
+    lacksTargets: Bool = false
   ) {
     self.number = number
     self.seriesID = seriesID
@@ -179,6 +181,7 @@ public struct DatasetCase: WireMessage, Equatable {
     self.year = year
     self.painting = painting
     self.isCompressed = isCompressed
+    self.lacksTargets = lacksTargets
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DatasetCase>) { sfmedir__v1__dataset_case__init(c) }
@@ -201,6 +204,7 @@ public struct DatasetCase: WireMessage, Equatable {
     try a.copy(&year, &c.year)
     try a.copy(&painting, &c.painting)
     try a.copy(&isCompressed, &c.is_compressed)
+    try a.copy(&lacksTargets, &c.lacks_targets)
   }
 }
 

@@ -1483,14 +1483,17 @@ public struct WithholdRequest: WireMessage, Equatable {
   public var command: [UInt8] = []
   public var targets: [SubjectTarget] = []
   public var withheld: Bool = false
+  public var onlyStudies: Bool = false
 
   public init() {}
   public init(
-    command: [UInt8] = [], targets: [SubjectTarget] = [], withheld: Bool = false
+    command: [UInt8] = [], targets: [SubjectTarget] = [], withheld: Bool = false,
+    onlyStudies: Bool = false
   ) {
     self.command = command
     self.targets = targets
     self.withheld = withheld
+    self.onlyStudies = onlyStudies
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WithholdRequest>) { sfmedir__v1__withhold_request__init(c) }
@@ -1498,6 +1501,7 @@ public struct WithholdRequest: WireMessage, Equatable {
     try a.copy(&command, &c.command)
     try a.copy(&targets, &c.targets, &c.n_targets)
     try a.copy(&withheld, &c.withheld)
+    try a.copy(&onlyStudies, &c.only_studies)
   }
 }
 
@@ -2149,6 +2153,7 @@ public struct Carried: WireMessage, Equatable {
     case datasetCase(CarriedCase)
     case removedFile(CarriedCopy)
     case keptStatements(KeptStatements)
+    case formerAlias(PatientAlias)
   }
 
   public var subjects: [[UInt8]] = []
@@ -2188,6 +2193,9 @@ public struct Carried: WireMessage, Equatable {
       case .keptStatements(let v):
         c.value_case.rawValue = 135
         c.kept_statements = v.wire(in: a)
+      case .formerAlias(let v):
+        c.value_case.rawValue = 136
+        c.former_alias = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -2199,6 +2207,7 @@ public struct Carried: WireMessage, Equatable {
       case 6: value = .datasetCase(try .init(wire: c.dataset_case, in: a))
       case 7: value = .removedFile(try .init(wire: c.removed_file, in: a))
       case 135: value = .keptStatements(try .init(wire: c.kept_statements, in: a))
+      case 136: value = .formerAlias(try .init(wire: c.former_alias, in: a))
       default: break
       }
     }
@@ -2508,6 +2517,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var furtherEncoders: [EncoderStatus] = []
   public var jobs: [JobStatus] = []
   public var studiesInDoubt: UInt64 = 0
+  public var doubtsProblem: String = ""
   public var headsWithObjectors: [String] = []
 
   public init() {}
@@ -2520,7 +2530,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
     pixels: PixelStatus? = nil, findings: FindingsReply? = nil, sentenceModel: String = "",
     reportsToEmbed: UInt64 = 0, furtherEncoders: [EncoderStatus] = [], jobs: [JobStatus] = [],
-    studiesInDoubt: UInt64 = 0, headsWithObjectors: [String] = []
+    studiesInDoubt: UInt64 = 0, doubtsProblem: String = "", headsWithObjectors: [String] = []
   ) {
     self.node = node
     self.role = role
@@ -2549,6 +2559,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.furtherEncoders = furtherEncoders
     self.jobs = jobs
     self.studiesInDoubt = studiesInDoubt
+    self.doubtsProblem = doubtsProblem
     self.headsWithObjectors = headsWithObjectors
   }
 
@@ -2581,6 +2592,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&furtherEncoders, &c.further_encoders, &c.n_further_encoders)
     try a.copy(&jobs, &c.jobs, &c.n_jobs)
     try a.copy(&studiesInDoubt, &c.studies_in_doubt)
+    try a.copy(&doubtsProblem, &c.doubts_problem)
     try a.copy(&headsWithObjectors, &c.heads_with_objectors, &c.n_heads_with_objectors)
   }
 }
