@@ -14,6 +14,8 @@ from cluster.lab.harness import COMMAND_SECONDS, ENCODER, ROOT, Lab, certificate
 
 # In these folders a fetch must prove that the slaves have the file.
 WITHOUT_CACHE = ("alerts", "archive", "buckets", "restore")
+# Otherwise Chromium emulates a GPU, and draws each frame of a spinner with it.
+WITHOUT_GPU = ("--disable-gpu", "--disable-gpu-rasterization", "--force-prefers-reduced-motion")
 
 
 def absolute(text):
@@ -56,6 +58,17 @@ def pytest_configure():
             signal.signal(number, signal.default_int_handler)
 
 
+def is_short_run(config):
+    return config.option.markexpr == "short"
+
+
+def pytest_ignore_collect(collection_path, config):
+    """A short run imports no file whose tests are all long."""
+    if is_short_run(config) and collection_path.match("test_*.py"):
+        return "mark.short" not in collection_path.read_text("utf-8") or None
+    return None
+
+
 def pytest_runtest_call():
     # Begin the figures on a new line, below the test's name.
     print(flush=True)
@@ -86,7 +99,8 @@ def open_lab(request):
     failures = request.session.testsfailed
     first_test = request.session.items[0] if request.scope == "session" else request.node
     tls = request.config.option.nginx and request.getfixturevalue("trusted_tls")
-    with Lab(root, first_test.path.parent.name not in WITHOUT_CACHE, tls) as opened:
+    caches = first_test.path.parent.name not in WITHOUT_CACHE
+    with Lab(root, caches, tls, slow_elections=is_short_run(request.config)) as opened:
         yield opened
         has_failed = request.session.testsfailed > failures
         if has_failed:
@@ -98,6 +112,8 @@ def open_lab(request):
 
 
 lab = pytest.fixture(open_lab, name="lab")
+# For a cluster that serves all tests of a file. It stops after them, since idle daemons cost time.
+module_lab = pytest.fixture(open_lab, name="module_lab", scope="module")
 # For a cluster that serves all tests of a folder.
 shared_lab = pytest.fixture(open_lab, name="shared_lab", scope="session")
 
@@ -152,11 +168,11 @@ def namespaces():
 
 @pytest.fixture(scope="session")
 def chromium():
-    """A function that starts the browser with further arguments."""
+    """A function that starts the browser with further arguments, or else without a GPU."""
     # The environments of 'ec2' and 'paper' do not have this package.
     from playwright.sync_api import sync_playwright
 
     with sync_playwright() as playwright:
         yield lambda *arguments: playwright.chromium.launch(
             executable_path=shutil.which("chromium"),
-            args=["--no-proxy-server", "--ignore-certificate-errors", *arguments])
+            args=["--no-proxy-server", "--ignore-certificate-errors", *(arguments or WITHOUT_GPU)])

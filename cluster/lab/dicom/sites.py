@@ -6,12 +6,12 @@ import time
 
 import sfmedir
 from pydicom import uid
-from pynetdicom import ALL_TRANSFER_SYNTAXES, AllStoragePresentationContexts, evt, sop_class
+from pynetdicom import ALL_TRANSFER_SYNTAXES, evt, sop_class
 
 from cluster.lab.dicom.objects import attributes, encoded
 from cluster.lab.dicom.web import http
 from cluster.lab.harness import HOST, free_port, wait_for
-from cluster.lab.pacs.gateway import Gateway, application
+from cluster.lab.pacs.gateway import STORAGE, Gateway, accept_storage, application
 
 COMMITMENT = sop_class.StorageCommitmentPushModel
 
@@ -132,13 +132,12 @@ class Archive:
         gateway.start(lab, settings)
         lab.callback(gateway.cluster.attempt, "admin", "pacs", "discard", "--all")
         node = application("PACS")
-        for context in AllStoragePresentationContexts:
-            node.add_supported_context(context.abstract_syntax, syntaxes)
         node.add_supported_context(COMMITMENT, scu_role=True, scp_role=True)
         node.add_supported_context(sop_class.StudyRootQueryRetrieveInformationModelFind)
         node.add_supported_context(sop_class.StudyRootQueryRetrieveInformationModelMove)
         handlers |= {"C_STORE": self._store, "N_EVENT_REPORT": self._report}
         events = [(getattr(evt, f"EVT_{name}"), handler) for name, handler in handlers.items()]
+        events.append(accept_storage(STORAGE, syntaxes))
         node.start_server((HOST, gateway.pacs_port), block=False, evt_handlers=events)
         lab.callback(node.shutdown)
 

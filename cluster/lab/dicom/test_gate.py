@@ -86,8 +86,8 @@ class Doors:
 
 
 @pytest.fixture(scope="module")
-def doors(shared_lab):
-    return Doors(shared_lab)
+def doors(module_lab):
+    return Doors(module_lab)
 
 
 @pytest.mark.short

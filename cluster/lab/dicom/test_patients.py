@@ -18,9 +18,9 @@ NOT_AUTHORIZED = 0x0124
 
 
 @pytest.fixture(scope="module")
-def own(shared_lab):
+def own(module_lab):
     """These tests raise alarms, so they have a cluster of their own."""
-    return Sites(shared_lab)
+    return Sites(module_lab)
 
 
 def send(gateway, title, one):

@@ -8,9 +8,9 @@ from cluster.lab.harness import noise_png, wait_for
 
 
 @pytest.fixture(scope="module")
-def site(shared_lab):
+def site(module_lab):
     """These tests raise alarms, so they have a cluster of their own."""
-    return Sites(shared_lab, "--no-web")
+    return Sites(module_lab, "--no-web")
 
 
 def person(**values):

@@ -30,9 +30,9 @@ ENCODERS = [
 
 
 @pytest.fixture(scope="module")
-def own(shared_lab):
+def own(module_lab):
     """Corrections and removals raise alarms, so these tests have a cluster of their own."""
-    return Sites(shared_lab)
+    return Sites(module_lab)
 
 
 def side(meaning):

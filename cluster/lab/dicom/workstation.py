@@ -6,11 +6,11 @@ import httpx
 from pydicom import uid
 from pynetdicom import (
     ALL_TRANSFER_SYNTAXES,
-    AllStoragePresentationContexts,
     build_role,
     evt,
     pdu_primitives,
     register_uid,
+    sop_class,
 )
 from pynetdicom.service_class import StorageServiceClass
 
@@ -18,7 +18,7 @@ from cluster.lab.dicom.objects import attributes
 from cluster.lab.dicom.sites import associate
 from cluster.lab.harness import HOST, free_port
 from cluster.lab.harness.orthanc import start_orthanc
-from cluster.lab.pacs.gateway import ANY_SENDER, application
+from cluster.lab.pacs.gateway import ANY_SENDER, STORAGE, accept_storage, application
 
 LEVELS = ["PATIENT", "STUDY", "SERIES", "IMAGE"]
 UNIQUE_KEYS = ["PatientID", "StudyInstanceUID", "SeriesInstanceUID", "SOPInstanceUID"]
@@ -81,13 +81,15 @@ class Workstation:
 
     def move(self, query, to="PACS", classes=(), syntaxes=ALL_TRANSFER_SYNTAXES):
         node, model = application("PACS"), _model(query, "move")
-        for one in classes or [one.abstract_syntax for one in AllStoragePresentationContexts]:
+        classes = classes or STORAGE
+        for one in classes:
             # pynetdicom aborts at an object of a private class that it does not know.
             if uid.UID(one).is_private:
                 register_uid(one, "Private_" + one.replace(".", "_"), StorageServiceClass)
-            node.add_supported_context(one, syntaxes)
+        node.add_supported_context(sop_class.Verification)
         node.start_server((HOST, self.gateway.pacs_port), block=False,
-                          evt_handlers=[(evt.EVT_C_STORE, self._store)])
+                          evt_handlers=[(evt.EVT_C_STORE, self._store),
+                                        accept_storage(classes, syntaxes)])
         try:
             with self._associated([(model,)]) as association:
                 self.responses = list(association.send_c_move(query, to, model))

@@ -14,18 +14,21 @@ from .waiting import Failure, wait_for
 
 # Debug builds start slowly beside a compiler.
 START_SECONDS = 300
+# With the default of 200 ms, the timers of an idle master cost more than all other daemons.
+SLOW_ELECTIONS = "election_milliseconds = 800\n"
 
 
 class Lab(contextlib.ExitStack):
     """Starts clusters and other servers below the folder `root`, and ends them when it closes."""
 
-    def __init__(self, root, caches=True, proxy_tls=None, programs=PROGRAMS):
+    def __init__(self, root, caches=True, proxy_tls=None, programs=PROGRAMS, slow_elections=False):
         """With a key and a certificate in `proxy_tls`, each web server is behind nginx."""
         super().__init__()
         self.root = root
         self.programs = programs
         self._caches = caches
         self._proxy_tls = proxy_tls
+        self._slow_elections = slow_elections
 
     def folder(self):
         """Returns a new, empty folder."""
@@ -40,6 +43,8 @@ class Lab(contextlib.ExitStack):
         options += ("--no-synthetic",) * checks_pixels
         folder = folder or self.folder()
         cluster = DevCluster(self.programs, folder, "--wait", START_SECONDS, *options)
+        if self._slow_elections:
+            tables |= {role: SLOW_ELECTIONS + tables.get(role, "") for role in ("mcs", "witness")}
         for role, text in tables.items():
             (cluster.folder / "config").mkdir(parents=True, exist_ok=True)
             (cluster.folder / f"config/{role}.add.toml").write_text(text)

@@ -6,22 +6,24 @@ import time
 
 WAIT_SECONDS = 180
 PAUSE_SECONDS = 0.1
+LONGEST_PAUSE_SECONDS = 2
 
 
 class Failure(Exception):
     """A command, a wait or a measurement failed. The message says what happened."""
 
 
-def wait_for(what, look, *, until=bool, seconds=WAIT_SECONDS, pause=PAUSE_SECONDS, lasting=0):
+def wait_for(what, look, *, until=bool, seconds=WAIT_SECONDS, pause=None, lasting=0):
     """Calls `look` until `until` accepts its value, and returns that value.
 
     With `lasting`, all values must be accepted for so many seconds in a row. A refused value after
-    the deadline raises a `Failure`, which names `what` and shows the value.
+    the deadline raises a `Failure`, which names `what` and shows the value. Without a `pause`,
+    a slow `look` is followed by a long one, so that starting programs does not take a whole core.
     """
     refused_at = time.monotonic()
     deadline = refused_at + seconds
     while True:
-        value = look()
+        took, value = timed(look)
         now = time.monotonic()
         if not until(value):
             refused_at = now
@@ -29,7 +31,8 @@ def wait_for(what, look, *, until=bool, seconds=WAIT_SECONDS, pause=PAUSE_SECOND
                 raise Failure(f"waited {seconds:g} s for {what}; last seen: {value!r:.2000}")
         elif now - refused_at >= lasting:
             return value
-        time.sleep(pause)
+        usual = min(max(PAUSE_SECONDS, 2 * took), LONGEST_PAUSE_SECONDS)
+        time.sleep(usual if pause is None else pause)
 
 
 def is_empty(value):

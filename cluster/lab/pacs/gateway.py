@@ -6,6 +6,7 @@ import pynetdicom
 
 from cluster.lab.harness import HOST, PROGRAMS, free_port, kill, run, wait_for
 
+STORAGE = [context.abstract_syntax for context in pynetdicom.AllStoragePresentationContexts]
 ANY_SENDER = f'senders = [{{title = "*", from = ["{HOST}"]}}]'
 
 
@@ -19,6 +20,20 @@ def application(title):
     peer = pynetdicom.AE(title)
     peer.connection_timeout = peer.acse_timeout = peer.dimse_timeout = peer.network_timeout = 120
     return peer
+
+
+def accept_storage(classes, syntaxes):
+    """Returns the handler with which a server of pynetdicom accepts these classes.
+
+    It adds only those that a peer requests. Checking and copying all of them takes seconds.
+    """
+    def add_contexts(event):
+        requested = event.assoc.requestor.primitive.presentation_context_definition_list
+        wanted = {context.abstract_syntax for context in requested} & set(classes)
+        event.assoc.acceptor.supported_contexts += [
+            pynetdicom.build_context(one, list(syntaxes)) for one in wanted]
+
+    return pynetdicom.evt.EVT_REQUESTED, add_contexts
 
 
 class Gateway:

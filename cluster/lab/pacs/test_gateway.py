@@ -59,7 +59,7 @@ def certificates(shared_lab):
 
 @pytest.fixture(scope="module")
 def gateway(shared_lab):
-    return Gateway(shared_lab.cluster("--slaves", 3))
+    return Gateway(shared_lab.cluster("--masters", 1, "--slaves", 3))
 
 
 @pytest.fixture

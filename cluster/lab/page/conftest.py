@@ -12,7 +12,7 @@ def browser(chromium):
 def shared_hospital(request, shared_lab, browser, options):
     """Without DATA it has synthetic pictures and no encoder."""
     encoder = request.getfixturevalue("encoder") if options.data else "none"
-    return Hospital(shared_lab, browser, options, "--encoder", encoder)
+    return Hospital(shared_lab, browser, options, "--masters", 1, "--encoder", encoder)
 
 
 @pytest.fixture

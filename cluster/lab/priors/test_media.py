@@ -26,8 +26,8 @@ FILE_ID = re.compile(r"([A-Z0-9_]{1,8}/){0,7}[A-Z0-9_]{1,8}")
 
 
 @pytest.fixture(scope="module")
-def clinic(shared_lab):
-    return Sites(shared_lab)
+def clinic(module_lab):
+    return Sites(module_lab)
 
 
 def person(name="Müller^Jörg"):

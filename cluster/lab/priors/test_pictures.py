@@ -66,8 +66,8 @@ class Doors(Hospital):
 
 
 @pytest.fixture(scope="module")
-def shared_doors(shared_lab, chromium, options):
-    return Doors(shared_lab, chromium(), options, "--masters", 1, "--encoder", "none")
+def shared_doors(module_lab, chromium, options):
+    return Doors(module_lab, chromium(), options, "--masters", 1, "--encoder", "none")
 
 
 @pytest.fixture

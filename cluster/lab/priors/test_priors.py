@@ -20,8 +20,8 @@ SHOWN = re.compile(r"(\d+) of \d+")
 
 
 @pytest.fixture(scope="module")
-def clinic(shared_lab):
-    return Sites(shared_lab)
+def clinic(module_lab):
+    return Sites(module_lab)
 
 
 @pytest.fixture(scope="module")
