@@ -14,6 +14,16 @@ from cluster.lab.harness import COMMAND_SECONDS, ENCODER, ROOT, Lab, certificate
 
 # In these folders a fetch must prove that the slaves have the file.
 WITHOUT_CACHE = ("alerts", "archive", "buckets", "restore")
+# Chromium loads its address bar as two pages for each profile, which takes seconds. This list
+# replaces that of Playwright, so it repeats what affects pages or calls other hosts.
+UNUSED_FEATURES = (
+    "WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,PreloadTopChromeWebUI,"
+    "InitialWebUI,WebUIReloadButton,SpareRendererForSitePerProcess,"
+    "AvoidUnnecessaryBeforeUnloadCheckSync,DestroyProfileOnBrowserClose,HttpsUpgrades,"
+    "HttpsFirstBalancedModeAutoEnable,LensOverlay,MediaRouter,PaintHolding,Translate,"
+    "ThirdPartyStoragePartitioning,AvoidCorsURLLoaderRestartOnRedirect,OptimizationHints,"
+    "NetworkTimeServiceQuerying,AimEnabled,PreconnectToSearch"
+)
 # Otherwise Chromium emulates a GPU, and draws each frame of a spinner with it.
 WITHOUT_GPU = ("--disable-gpu", "--disable-gpu-rasterization", "--force-prefers-reduced-motion")
 
@@ -175,4 +185,5 @@ def chromium():
     with sync_playwright() as playwright:
         yield lambda *arguments: playwright.chromium.launch(
             executable_path=shutil.which("chromium"),
-            args=["--no-proxy-server", "--ignore-certificate-errors", *(arguments or WITHOUT_GPU)])
+            args=["--no-proxy-server", "--ignore-certificate-errors",
+                  f"--disable-features={UNUSED_FEATURES}", *(arguments or WITHOUT_GPU)])

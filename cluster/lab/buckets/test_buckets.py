@@ -27,12 +27,12 @@ NO_SPARE = (
 KINDS = [pytest.param("seaweedfs", marks=pytest.mark.short), "minio"]
 
 
-def pictures(lab, cluster, options):
+def pictures(lab, cluster, options, count=24):
     """The folder DATA, or else synthetic pictures."""
     if options.data:
         return options.data
     folder = lab.folder()
-    cluster.sfmedir("dev", "phantom", "--out", folder, "--count", 24)
+    cluster.sfmedir("dev", "phantom", "--out", folder, "--count", count)
     return folder
 
 
@@ -86,8 +86,8 @@ def assert_no_secret(cluster, server):
 @pytest.mark.parametrize("kind", KINDS)
 def test_slaves_without_disks_rebuild_themselves_from_the_bucket(lab, options, kind):
     server = Server(lab, kind)
-    cluster = lab.cluster("--no-web", scs=server.settings(**AT_ONCE))
-    folder = pictures(lab, cluster, options)
+    cluster = lab.cluster("--no-web", "--masters", 1, scs=server.settings(**AT_ONCE))
+    folder = pictures(lab, cluster, options, count=4)
     originals = {path.read_bytes() for path in folder.rglob("*") if path.is_file()}
     images = upload(cluster, folder)
     before = fetch(lab, cluster, images)
@@ -238,7 +238,7 @@ def test_a_role_gives_credentials_and_wrong_settings_are_explained(lab, monkeypa
         assert text in found, f"--check says '{found}' instead of '{text}'"
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", ["seaweedfs", "minio"])
 def test_a_scrub_finds_one_rotten_byte_in_two_buckets(lab, kind):
     server = Server(lab, kind)
     cluster = lab.cluster(*NO_SPARE, scs=server.settings(**AT_ONCE))

@@ -55,10 +55,10 @@ def orthanc(lab, sites):
 
 
 @pytest.mark.short
-def test_orthanc_sends_a_study_and_fetches_it_back(sites, orthanc, files):
+def test_orthanc_sends_a_study_and_fetches_it_back(sites, orthanc, files, options):
     client = orthanc
     same = patient()
-    objects = [pydicom.dcmread(file) for file in files[:30]]
+    objects = [pydicom.dcmread(file) for file in files[:30 if options.series else 3]]
     for one in objects:
         one.update(same | {"SOPInstanceUID": pydicom.uid.generate_uid()})
         study = client.post("instances", content=encoded(one)).json()["ParentStudy"]

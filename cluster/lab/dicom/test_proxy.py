@@ -18,7 +18,8 @@ from cluster.lab.harness.nginx import start_nginx
     pytest.param("", id="shipped"),
     pytest.param("proxy_http_version 1.1;", id="HTTP 1.0", marks=pytest.mark.short)])
 def test_a_broken_download_looks_broken_and_python_outlasts_a_restart(lab, trusted_tls, without):
-    sites, same, pixels = Sites(lab), patient(), picture(512)
+    # The study must not fit into the buffers of the sockets. Black pixels are cheap to store.
+    sites, same, pixels = Sites(lab), patient(), picture(512) * 0
     start_nginx(lab, sites.cluster, *trusted_tls, without)
     sites.upload([scan(pixels, **same, InstanceNumber=number) for number in range(80)])
     client, study = http(*sites.home), f"studies/{same['StudyInstanceUID']}"

@@ -166,11 +166,13 @@ def type_at(page, selector, *keys):
     """Reaches a control with the Tab key, and presses keys there."""
     target = page.locator(selector).first
     expect(target).to_be_visible()
-    is_after = "node => node.compareDocumentPosition(document.activeElement) & 2"
+    next_key = """node => node === document.activeElement ? "" :
+      node.compareDocumentPosition(document.activeElement) & 2 ? "Tab" : "Shift+Tab"
+    """
     for _ in range(1000):
-        if target.evaluate("node => node === document.activeElement"):
+        if not (step := target.evaluate(next_key)):
             break
-        page.keyboard.press("Tab" if target.evaluate(is_after) else "Shift+Tab")
+        page.keyboard.press(step)
     else:
         raise AssertionError(f"Tab does not reach {selector}")
     for key in keys:
