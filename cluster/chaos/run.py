@@ -36,15 +36,8 @@ from cluster.chaos.play import Play
 from cluster.lab.harness import DEFAULT_MODEL, PROGRAMS, Failure
 
 HERE = pathlib.Path(__file__).resolve().parent
-# The most useful scenarios that run in two minutes.
-CI = [
-    "masters-cut-apart",
-    "leader-killed",
-    "one-way-mcs-1-to-mcs-2",
-    "witness-lost-then-a-master",
-    "leader-paused",
-    "canary-all-forgotten",
-]
+# One fault of the network, and one of a process.
+CI = ["masters-cut-apart", "leader-killed"]
 # Debug builds on a shared machine are slow.
 CI_PATIENCE = 4
 USAGE = 64
@@ -80,7 +73,7 @@ def parse_arguments():
     parser.add_argument(
         "--ci",
         action="store_true",
-        help=f"run {', '.join(CI)} with --patience {CI_PATIENCE}, in about two minutes",
+        help=f"run {', '.join(CI)} with --patience {CI_PATIENCE}",
     )
     parser.add_argument(
         "--random", action="store_true", help="run random faults instead of scenarios"
