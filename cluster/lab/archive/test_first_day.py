@@ -48,7 +48,6 @@ def states(cluster, config=None):
     return {one["name"]: one["state"] for one in members}
 
 
-@pytest.mark.short
 def test_the_second_officer_ends_the_powers_of_the_first_person_and_locks_nobody_out(lab, cluster):
     admin = admit_with_seal_key(cluster, "admin", ALL_ROLES)
     # This leaves the register as 'sfmedir init' makes it.

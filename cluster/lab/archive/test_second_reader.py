@@ -111,8 +111,9 @@ def test_the_golden_archive_of_format_2_too(tmp_path):
     assert described_by_reader(tmp_path) == described_by_export(golden / "expected")
 
 
-@pytest.mark.short
-@pytest.mark.parametrize("missing", SLAVES, ids=lambda slave: slave.name)
+@pytest.mark.parametrize(
+    "missing", [*SLAVES[:-1], pytest.param(SLAVES[-1], marks=pytest.mark.short)],
+    ids=lambda slave: slave.name)
 def test_any_slave_may_be_missing(tmp_path, missing):
     done = read_archive(tmp_path, [slave for slave in SLAVES if slave != missing])
     assert_golden(done, tmp_path)

@@ -33,7 +33,6 @@ def _applied(path):
         return state.execute("SELECT value FROM meta WHERE key = 'applied_index'").fetchone()[0]
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("uploads", [1, 12], ids=["together", "one by one"])
 def test_a_series_is_the_same_however_it_arrives(sites, uploads):
     north = sites.north
@@ -58,7 +57,6 @@ def test_a_series_is_the_same_however_it_arrives(sites, uploads):
     assert sites.cluster.command("rm", series)[-1]["removed"] == 13
 
 
-@pytest.mark.short
 def test_the_length_of_a_row_does_not_reveal_the_diagnosis(sites):
     def growth(label):
         [scan] = tiny_series(1)

@@ -8,9 +8,8 @@ from cluster.lab.dicom.objects import encoded, tiny_series
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.harness import PROGRAMS, noise_png, run, wait_for
 
-pytestmark = pytest.mark.short
 
-
+@pytest.mark.short
 def test_the_second_daemons_of_a_site_stand_in_for_the_first(lab):
     sites = Sites(lab, "--owners", 2, "--users", 2, "--no-web")
     command = sites.cluster.command
@@ -34,6 +33,7 @@ def test_the_second_daemons_of_a_site_stand_in_for_the_first(lab):
     assert [file["file_id"] for file in files if "diagnosis" in file["labels"]] == ids[:1]
 
 
+@pytest.mark.short
 def test_the_status_counts_lost_files_like_stored_ones(lab):
     sites = Sites(lab, "--no-web")
     sites.upload(tiny_series(30))

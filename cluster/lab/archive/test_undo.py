@@ -81,7 +81,6 @@ def _expect_restored(cohort, before):
     assert cohort.fetch() == cohort.files
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("way", ["label_series", "forge"])
 def test_a_token_changes_25_series(lab, sites, few_files, way):
     token = Token(lab, sites, few_files.series)

@@ -34,8 +34,7 @@ def _series(sites, image, login=None):
     return [file["id"] for file in about["files"]], about["case"]["file_id"]
 
 
-@pytest.mark.short
-@pytest.mark.parametrize("uploads", [1, 2, 18])
+@pytest.mark.parametrize("uploads", [1, pytest.param(2, marks=pytest.mark.short), 18])
 def test_interleaved_volumes_have_one_order_at_both_sites(sites, uploads):
     same, bodies = patient(), [picture(), picture()]
     places = [(volume, depth) for volume in (0, 1) for depth in (0, 2, 4, 6, 8, 1, 3, 5, 7)]

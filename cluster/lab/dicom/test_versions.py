@@ -94,7 +94,6 @@ def present(own, one):
     return next((file for file in files if file.SOPInstanceUID == one.SOPInstanceUID), None)
 
 
-@pytest.mark.short
 def test_another_encoding_is_stored_already_and_undoes_no_correction(own):
     [first] = own.upload([wrong := detailed(Laterality="L")])
     copies = encodings(own, wrong)
@@ -111,7 +110,6 @@ def test_another_encoding_is_stored_already_and_undoes_no_correction(own):
     assert present(own, wrong).Laterality == "R"
 
 
-@pytest.mark.short
 def test_each_correction_is_kept_and_undo_takes_it_back(own):
     corrections = [
         {"PixelSpacing": [0.7, 0.7]},
@@ -147,7 +145,6 @@ def test_a_lossy_copy_is_accepted_only_of_the_stored_picture(own, encoder):
     assert own.get(first) == encoded(original)
 
 
-@pytest.mark.short
 def test_each_door_drops_a_replaced_version_and_says_so(own, lab):
     [old] = own.upload([wrong := scan(Laterality="L")])
     own.upload([right := changed(wrong, Laterality="R")])

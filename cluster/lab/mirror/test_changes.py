@@ -5,7 +5,6 @@ import os
 import re
 import time
 
-import pytest
 from playwright.sync_api import expect
 from pydicom import Dataset, uid
 from pynetdicom import evt, sop_class
@@ -61,7 +60,6 @@ class SilentArchive(Archive):
         yield from ((0xFF00, one) for one in found)
 
 
-@pytest.mark.short
 def test_sync_finds_undated_studies_and_more_of_one_time_than_the_pacs_lists(lab):
     site = Site(lab, "--no-web")
     pacs = SilentArchive(lab, site.gateway)

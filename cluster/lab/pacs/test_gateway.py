@@ -58,8 +58,8 @@ def certificates(shared_lab):
 
 
 @pytest.fixture(scope="module")
-def gateway(shared_lab):
-    return Gateway(shared_lab.cluster("--masters", 1, "--slaves", 3))
+def gateway(module_lab):
+    return Gateway(module_lab.cluster("--masters", 1, "--slaves", 3))
 
 
 @pytest.fixture

@@ -69,7 +69,6 @@ def test_logins_need_a_role_and_the_own_origin_and_end_with_a_revocation(hospita
     expect(page.locator(".login .problem")).to_have_text("Your session has ended.")
 
 
-@pytest.mark.short
 def test_a_second_web_server_has_the_tokens_and_the_provider(hospital, lab):
     hospital.provider
     client = hospital.session()
