@@ -28,6 +28,21 @@ struct CertificateAuthority: Sendable {
   }
 }
 
+extension Certificate {
+  private static let authorities = Locked<[[UInt8]: Certificate]>([:])
+
+  /// Parses the DER of an authority once. Most rules need it, and OpenSSL parses slowly.
+  fileprivate static func ofAuthority(_ der: [UInt8]) -> Certificate? {
+    if let known = authorities.withLock({ $0[der] }) { return known }
+    guard let parsed = Certificate(der: der) else { return nil }
+    authorities.withLock {
+      if $0.count >= 64 { $0 = [:] }
+      $0[der] = parsed
+    }
+    return parsed
+  }
+}
+
 /// The succession of authorities. A new one is trusted before it is used, and the old one until its
 /// last certificate has expired.
 extension KeyStoreContents {
@@ -46,7 +61,7 @@ extension KeyStoreContents {
   private func authorities(begunAt now: Timestamp) -> [(stored: StoredAuthority, version: UInt32)] {
     zip(state.authorities, UInt32(1)...).filter { stored, version in
       secrets[KeyID(.authority, version)] != nil
-        && (Certificate(der: stored.certificate)?.startsAt ?? .earliest) <= now
+        && (Certificate.ofAuthority(stored.certificate)?.startsAt ?? .earliest) <= now
     }.map { (stored: $0, version: $1) }
   }
 
@@ -63,7 +78,7 @@ extension KeyStoreContents {
   /// The authority that a new member trusts first: the oldest valid one, because it also accepts a
   /// server of its successor.
   func firstTrustedAuthority(at now: Timestamp) throws(RPCError) -> Certificate {
-    let trusted = trustedAuthorities.compactMap { Certificate(der: $0) }
+    let trusted = trustedAuthorities.compactMap { Certificate.ofAuthority($0) }
     if let valid = trusted.first(where: { $0.isValid(at: now) }) { return valid }
     return try authority(at: now).certificate
   }
@@ -71,18 +86,19 @@ extension KeyStoreContents {
   func authority(at now: Timestamp) throws(RPCError) -> CertificateAuthority {
     let version = authorityVersion(at: now)
     guard let key = secrets[KeyID(.authority, version)].flatMap(SigningKey.init(secret:)),
-      let certificate = Certificate(der: state.authorities[Int(version) - 1].certificate),
+      let certificate = Certificate.ofAuthority(state.authorities[Int(version) - 1].certificate),
       certificate.belongs(to: key.publicKey)
     else { throw RPCError(.dataLoss, "the authority in the key store cannot be read") }
     return CertificateAuthority(
       certificate: certificate,
-      endorsement: Certificate(der: state.authorities[Int(version) - 1].endorsement), key: key)
+      endorsement: Certificate.ofAuthority(state.authorities[Int(version) - 1].endorsement),
+      key: key)
   }
 
   /// Whether one of these authorities has signed the bytes; by default any, also a former one.
   func hasSigned(_ bytes: [UInt8], signature: [UInt8], by authorities: [[UInt8]]? = nil) -> Bool {
     (authorities ?? state.authorities.map(\.certificate)).reversed().contains {
-      Certificate(der: $0)?.publicKey.isValid(signature, for: bytes) == true
+      Certificate.ofAuthority($0)?.publicKey.isValid(signature, for: bytes) == true
     }
   }
 
