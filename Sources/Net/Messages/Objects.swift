@@ -153,7 +153,11 @@ extension SearchablePicture {
   /// The last four bytes of the picture's encrypted embedding, which belong to its MAC and so
   /// identify it. The masters' database keeps only these bytes; the whole embedding is in the
   /// journal.
-  public var embeddingMark: [UInt8] { sealedEmbedding.suffix(Self.embeddingMarkBytes) }
+  public var embeddingMark: [UInt8] {
+    // The overload of `suffix` that returns an array would visit every byte.
+    let mark: ArraySlice<UInt8> = sealedEmbedding.suffix(Self.embeddingMarkBytes)
+    return Array(mark)
+  }
 }
 
 extension ObjectID {

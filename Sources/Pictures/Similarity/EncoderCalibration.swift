@@ -9,11 +9,12 @@ public enum EncoderCalibration {
   public static let pictures = 0..<6
   /// The mean distance between the test pictures' embeddings for facebook/dinov2-small.
   private static let standardDistance = 0.084
+  private static let phantoms = pictures.map { Phantom.slice(seed: 1, index: $0, side: 128).image }
 
   /// Returns the synthetic test picture with this index, one of ``pictures``, as an encoder's
   /// input: 8-bit samples in the shape [3][side][side].
   public static func input(_ index: Int, side: Int) -> [UInt8] {
-    ShownImage(Phantom.slice(seed: 1, index: index, side: 128).image).fitted(side: side)
+    ShownImage(phantoms[index]).fitted(side: side)
   }
 
   /// Returns an encoder's spread: the mean distance between its `embeddings` of the test pictures
