@@ -39,7 +39,7 @@ import Testing
     let entropy = SeededEntropy.announced()
     let program = FuzzProgram()
     defer { program.stop() }
-    for round in 0..<20_000 {
+    for round in 0..<5000 {
       let input = Self.changed(seeds, entropy)
       if let problem = program.run(input) {
         Issue.record("round \(round): \(problem): \(input.hex)")

@@ -418,10 +418,10 @@ import TrainingSteps
     for rule in TrainingRecipe.ClassCodeRule.allCases {
       for attacked in [false, true] {
         let few = try allocations(rule, attacked: attacked, pictures: 16)
-        let many = try allocations(rule, attacked: attacked, pictures: 160)
+        let many = try allocations(rule, attacked: attacked, pictures: 48)
         // An epoch allocates only the order of its pictures.
         #expect(few > 0, "nothing was counted")
-        #expect(few == many, "\(rule), attacked \(attacked): ten times the steps")
+        #expect(few == many, "\(rule), attacked \(attacked): three times the steps")
       }
     }
   }

@@ -40,6 +40,12 @@ public enum TestEncoder {
 
   /// A PNG of a phantom in colour. Its class is `index % 2`, and shows only in a faint tint.
   public static func tinted(_ index: Int) -> [UInt8] {
+    pictures.value(for: index) { drawTinted(index) }
+  }
+
+  private static let pictures = Memo<Int, [UInt8]>()
+
+  private static func drawTinted(_ index: Int) -> [UInt8] {
     let grey = Phantom.slice(seed: 5, index: index / 2 + 100 * (index % 2), side: 64).image
     let samples = grey.reducedTo8Bits.samples.flatMap { value in
       let base = min(value, 250)

@@ -19,7 +19,9 @@ public enum TestImages {
   }
 
   public static func png16(_ index: Int = 0) -> [UInt8] {
-    PngEncoder.encode(Phantom.slice(seed: 12, index: index, side: 64).image)
+    phantoms.value(for: "png16 \(index)") {
+      PngEncoder.encode(Phantom.slice(seed: 12, index: index, side: 64).image)
+    }
   }
 
   public static func dicom(_ index: Int = 0, side: Int = 64) -> [UInt8] {
