@@ -1,6 +1,7 @@
 import Base
 import Cases
 import Messages
+import SiteClient
 import SiteMessages
 import Terminal
 

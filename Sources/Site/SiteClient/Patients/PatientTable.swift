@@ -78,7 +78,9 @@ package struct PatientTable: Sendable {
   }
 
   /// Returns the aliases that no visible file states, each with a file that states its patient.
-  static func unstatedAliases(of files: [FileEntry]) -> [(alias: PatientAlias, file: FileEntry)] {
+  package static func unstatedAliases(of files: [FileEntry])
+    -> [(alias: PatientAlias, file: FileEntry)]
+  {
     let known = files.filter { $0.removedAtMilliseconds == 0 && $0.patient?.aliases.count ?? 0 > 1 }
     var found: [(alias: PatientAlias, file: FileEntry)] = []
     for own in Dictionary(grouping: known, by: \.patientID).values {
