@@ -5,6 +5,24 @@ import Testing
 
 @testable import Similarity
 
+extension SplitMix64 {
+  /// The values of so many calls of `Int8.random`, which is slow without optimization.
+  mutating func values(_ count: Int, in range: ClosedRange<Int8>) -> [Int8] {
+    let lowest = UInt64(truncatingIfNeeded: range.lowerBound)
+    let span = UInt64(range.count)
+    let rejected: UInt64 = 256 % span
+    var values: [Int8] = []
+    while values.count < count {
+      let bits: UInt64 = next()
+      let product: UInt64 = (bits & 255) * span
+      if product & 255 >= rejected {
+        values.append(Int8(truncatingIfNeeded: lowest &+ product / 256))
+      }
+    }
+    return values
+  }
+}
+
 struct RandomDescriptors {
   var random: SplitMix64
 
@@ -14,11 +32,11 @@ struct RandomDescriptors {
   mutating func next(_ values: ClosedRange<Int8> = -127...127) -> Descriptor {
     // Include the extremes, because sums could overflow there.
     let isExtreme = Int.random(in: 0..<4, using: &random) == 0
-    let numbers = (0..<Descriptor.byteCount).map { _ in
+    let numbers: [Int8] =
       isExtreme
-        ? (Bool.random(using: &random) ? values.lowerBound : values.upperBound)
-        : Int8.random(in: values, using: &random)
-    }
+      ? (0..<Descriptor.byteCount).map { _ in
+        Bool.random(using: &random) ? values.lowerBound : values.upperBound
+      } : random.values(Descriptor.byteCount, in: values)
     return Descriptor(appearance: numbers[..<48], content: Array(numbers[48...]))
   }
 

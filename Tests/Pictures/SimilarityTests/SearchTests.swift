@@ -10,7 +10,7 @@ private struct Pictures {
   var random = SplitMix64(seed: 9)
 
   mutating func embedding(at place: Double, label: Int = 0, kind: Int = 0) -> Embedding {
-    var values = (0..<Embedding.count).map { _ in Int8.random(in: -1...1, using: &random) }
+    var values = random.values(Embedding.count, in: -1...1)
     values[100 * kind + 100..<100 * kind + 108] = ArraySlice(repeating: 127, count: 8)
     values[0] = Int8(120 * place)
     values[1 + label] = 12

@@ -11,9 +11,10 @@ import Testing
   /// Descriptors show two of the dimensions, so they cannot stand in for the sketches.
   private static let entries: [Entry] = {
     var random = SplitMix64(seed: 3)
+    let common = (0..<Embedding.count).map { Int8($0 % 31 - 15) }
     return (0..<5000).map { number in
       let hidden = (0..<6).map { _ in Int8.random(in: -60...60, using: &random) }
-      var values = (0..<Embedding.count).map { Int8($0 % 31 - 15) }
+      var values = common
       for at in 0..<48 { values[16 * at] = hidden[at % 6] + .random(in: -2...2, using: &random) }
       return Entry(
         object: RandomDescriptors.object(number), frame: 0,
