@@ -57,6 +57,19 @@ static void fill(j_decompress_ptr decoder, jvirt_barray_ptr *planes, SfmedirImag
     }
 }
 
+/// Writes the orientation in an Exif segment of a fixed size. The size of the original's segment
+/// includes that of its thumbnail, which depends on what is painted out.
+static void write_orientation(JpegPainter *painter) {
+    for (jpeg_saved_marker_ptr kept = painter->decoder.marker_list; kept; kept = kept->next) {
+        if (kept->data_length < 6 || memcmp(kept->data, "Exif\0", 5) != 0) continue;
+        const JOCTET turn = (JOCTET)image_exif_orientation(kept->data + 6, kept->data_length - 6);
+        const JOCTET exif[] = {'E', 'x', 'i', 'f', 0, 0, 'M', 'M', 0, 42,   0, 0, 0, 8, 0, 1,
+                               1,   18,  0,   3,   0, 0, 0,   1,   0, turn, 0, 0, 0, 0, 0, 0};
+        if (turn != 1) jpeg_write_marker(&painter->encoder, JPEG_APP0 + 1, exif, sizeof exif);
+        return;
+    }
+}
+
 SfmedirImageStatus sfmedir_jpeg_paint(
     const uint8_t *bytes, size_t size, const SfmedirImageArea *areas, size_t count, uint8_t **out,
     size_t *out_size, SfmedirImageMessage *message) {
@@ -83,8 +96,7 @@ SfmedirImageStatus sfmedir_jpeg_paint(
         painter->encoder.optimize_coding = TRUE;
         jpeg_mem_dest(&painter->encoder, &painter->bytes, &painter->size);
         jpeg_write_coefficients(&painter->encoder, planes);
-        for (jpeg_saved_marker_ptr kept = painter->decoder.marker_list; kept; kept = kept->next)
-            jpeg_write_marker(&painter->encoder, kept->marker, kept->data, kept->data_length);
+        write_orientation(painter);
         jpeg_finish_compress(&painter->encoder);
         *out = painter->bytes;
         *out_size = painter->size;

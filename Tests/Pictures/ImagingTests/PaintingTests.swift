@@ -10,9 +10,13 @@ import Testing
   }
 
   private func painted(_ dicom: TestDicom, _ areas: [PaintedArea]) throws -> [UInt8] {
-    let painting = try DicomPainting(dicom.encoded())
+    try painted(file: dicom.encoded(), areas)
+  }
+
+  private func painted(file: [UInt8], _ areas: [PaintedArea]) throws -> [UInt8] {
+    let painting = try DicomPainting(file)
     let samples = try PictureFile.samples(
-      of: dicom.encoded(), frames: Array(0..<painting.frameCount), keepsYBR: true)
+      of: file, frames: Array(0..<painting.frameCount), keepsYBR: true)
     return painting.file(with: samples, filling: areas)
   }
 
@@ -40,9 +44,95 @@ import Testing
     let ratio = DicomTag(0x0028, 0x2112, .ds)
     var set = try DicomObject(TestDicom().encoded()).dataSet
     set.set(ratio, "7.63125\\12.0417")
-    let samples = try PictureFile.samples(of: set.file(), frames: [0], keepsYBR: true)
-    let copy = try DicomPainting(set.file()).file(with: samples, filling: [area(0..<1, 0..<1)])
-    #expect(try DicomObject(copy).dataSet.numbers(ratio) == [8, 12])
+    let copy = try painted(file: set.file(), [area(0..<1, 0..<1)])
+    #expect(try DicomObject(copy).dataSet.numbers(ratio) == [1, 1])
+  }
+
+  /// Returns a file that states the smallest and the largest sample for itself and its series.
+  private func withExtremes(_ dicom: TestDicom) -> TestDicom {
+    var stating = dicom
+    let ends: [Int] = [dicom.samples.min() ?? 0, dicom.samples.max() ?? 0]
+    let vr = dicom.signed ? "SS" : "US"
+    for at in 0..<4 {
+      stating.functionalGroups += dicom.element(0x28, 0x106 + at, vr, dicom.u16(ends[at % 2]))
+    }
+    return stating
+  }
+
+  @Test func aCopyStatesItsOwnExtremes() throws {
+    let dicom = withExtremes(TestDicom(signed: true, samples: Array(-6..<6)))
+    let copy = try painted(dicom, [area(0..<2, 0..<1), area(3..<4, 2..<3)])
+    let set = try DicomObject(copy).dataSet
+    let elements: [UInt16] = [0x106, 0x107, 0x108, 0x109]
+    let stated: [Int?] = elements.map { set.integer(DicomTag(0x0028, $0, .ss)) }
+    #expect(stated == [-4, 4, nil, nil])
+    let values = try DicomFile(copy).storedValues(frame: 0)
+    #expect(values == [-4, -4, -4, -3, -2, -1, 0, 1, 2, 3, 4, -4])
+  }
+
+  @Test(arguments: TestDicom.Syntax.allCases)
+  func dicomFilesThatDifferOnlyInTheBoxesHaveTheSameCopy(syntax: TestDicom.Syntax) throws {
+    var random = TestRandom(state: 116)
+    func range(in count: Int) -> Range<Int> {
+      let first = Int.random(in: 0..<count, using: &random)
+      let end = Int.random(in: first + 1...count, using: &random)
+      return first..<end
+    }
+    for round in 0..<12 {
+      var dicom = TestDicom(syntax: syntax, frames: 2, bitsStored: 12, signed: round % 2 == 1)
+      if round % 3 == 1 { dicom.photometric = "MONOCHROME1" }
+      // The first rounds paint a whole frame.
+      var boxes: [(columns: Range<Int>, rows: Range<Int>, frame: Int)] = []
+      if round < 5 { boxes.append((columns: 0..<4, rows: 0..<3, frame: 0)) }
+      for frame in [0, 1, 1] {
+        boxes.append((columns: range(in: 4), rows: range(in: 3), frame: frame))
+      }
+      let areas = boxes.map { area($0.columns, $0.rows, frame: $0.frame) }
+      dicom.samples = (0..<24).map { _ in Int.random(in: 900..<1100, using: &random) }
+      let expected = try painted(withExtremes(dicom), areas)
+      let least = dicom.signed ? -2048 : 0
+      for box in boxes {
+        for y in box.rows {
+          for x in box.columns {
+            let at: Int = 12 * box.frame + 4 * y + x
+            dicom.samples[at] = least + Int.random(in: 0..<4096, using: &random)
+          }
+        }
+      }
+      let copy = try painted(withExtremes(dicom), areas)
+      #expect(copy == expected, "round \(round)")
+    }
+  }
+
+  @Test func picturesThatDifferOnlyInTheBoxHaveTheSameCopy() throws {
+    var random = TestRandom(state: 116)
+    var samples: [Int] = (0..<48 * 48).map { _ in Int.random(in: 60..<200, using: &random) }
+    let box = [area(20..<28, 20..<28)]
+    func jpeg(orientation: Int, thumbnailBytes: Int) throws -> [UInt8] {
+      let image = ShownImage(
+        width: 48, height: 48, channels: 1, bitsPerSample: 8, samples: samples.map { UInt16($0) })
+      var exif = Array("Exif\0\0".utf8) + TestOrientation.tiff(orientation, bigEndian: false)
+      exif += [UInt8](repeating: 0, count: thumbnailBytes)
+      var file = JpegEncoder.encode(image, quality: 90)
+      file.insert(contentsOf: JpegFixtures.segment(0xE1, exif), at: 2)
+      return try PaintedArea.paint(box, in: file)
+    }
+    func copies(thumbnailBytes: Int) throws -> [[UInt8]] {
+      let png = TestPng(width: 48, height: 48, depth: 8, color: .gray, samples: samples).encoded()
+      return try [
+        jpeg(orientation: 1, thumbnailBytes: thumbnailBytes),
+        jpeg(orientation: 3, thumbnailBytes: thumbnailBytes), PaintedArea.paint(box, in: png),
+      ]
+    }
+    let expected = try copies(thumbnailBytes: 100)
+    for y in 20..<28 {
+      for x in 20..<28 { samples[48 * y + x] = Int.random(in: 0..<256, using: &random) }
+    }
+    let others = try copies(thumbnailBytes: 120)
+    #expect(others == expected)
+    let upright = try layer(of: expected[0]).samples
+    let turned = try layer(of: expected[1]).samples
+    #expect(turned == Array(upright.reversed()))
   }
 
   @Test func aBoxOfASquaredFrameCoversTheStoredPixels() throws {
@@ -66,8 +156,8 @@ import Testing
     dicom.samples[5] |= 0x8000
     let layers = try PictureFile(dicom.encoded()).layers(ofFrame: 0).layers
     #expect(layers.last?.samples == (0..<12).map { $0 == 5 ? 0x8000 : 0 })
-    let copy = try PictureFile(painted(dicom, [area(0..<1, 0..<1)])).layers(ofFrame: 0).layers
-    #expect(copy.map(\.samples) == [Array(0..<12)])
+    let copy = try PictureFile(painted(dicom, [area(3..<4, 2..<3)])).layers(ofFrame: 0).layers
+    #expect(copy.map(\.samples) == [[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 0]])
   }
 
   @Test func theSignOfNegativeSamplesIsNoOverlay() throws {
