@@ -48,6 +48,7 @@ def text(sites, *words, config=None):
     return done.stdout + done.stderr
 
 
+@pytest.mark.short
 def test_staff_decide_who_is_who_and_each_command_follows(lab):
     sites = Sites(lab, "--no-web")
     anna, half, bernd, clara = store(

@@ -187,6 +187,7 @@ def test_a_spawned_worker_gets_the_client_but_a_pickle_never_has_the_token(own):
     assert list(pickle.loads(saved).patient) == [one.PatientID]
 
 
+@pytest.mark.short
 def test_an_unknown_parameter_changes_no_search_and_is_named(own):
     own.upload([one := scan(), scan()])
     with http(*own.home) as client:

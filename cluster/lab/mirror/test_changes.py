@@ -5,11 +5,12 @@ import os
 import re
 import time
 
+import pytest
 from playwright.sync_api import expect
 from pydicom import Dataset, uid
 from pynetdicom import evt, sop_class
 
-from cluster.lab.harness import HOST, free_port, wait_for
+from cluster.lab.harness import HOST, Lab, free_port, wait_for
 from cluster.lab.mirror.archives import Archive, Orthanc, Site, as_file, new_study, scan, studies
 from cluster.lab.pacs.gateway import application
 
@@ -58,6 +59,16 @@ class SilentArchive(Archive):
         yield HOST, self._gateway.port
         yield len(found)
         yield from ((0xFF00, one) for one in found)
+
+
+@pytest.mark.short
+def test_the_mirror_copies_a_pacs_by_itself_and_proves_it(lab: Lab) -> None:
+    site = Site(lab, "--no-web")
+    files = [as_file(scan(new_study(), 1, StudyDate=day)) for day in (TODAY, "20200105")]
+    site.start(Orthanc.limited(lab, files))
+    assert site.wait_for_round(1)[0]["state"] == "complete" and site.files() == 2
+    code, [proof] = site.pacs("proof")
+    assert (code, proof["verdict"], proof["compared_objects"]) == (0, "complete", 2)
 
 
 def test_sync_finds_undated_studies_and_more_of_one_time_than_the_pacs_lists(lab):

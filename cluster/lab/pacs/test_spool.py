@@ -1,5 +1,7 @@
 """The gateway's disk shows no patient, and an erasure reaches it."""
 
+import pytest
+
 from cluster.lab.dicom.objects import changed, picture, scan
 from cluster.lab.dicom.sites import Archive
 from cluster.lab.harness import kill, wait_for
@@ -14,6 +16,7 @@ def stored_patients(cluster):
     return sorted({line["patient"] for line in cluster.command("ls") if "patient" in line})
 
 
+@pytest.mark.short
 def test_the_spool_is_encrypted_and_an_erasure_takes_only_its_patient(lab):
     cluster = lab.cluster("--masters", 1, "--slaves", 3)
     gateway = Gateway(cluster)
