@@ -36,8 +36,8 @@ from cluster.chaos.play import Play
 from cluster.lab.harness import DEFAULT_MODEL, PROGRAMS, Failure
 
 HERE = pathlib.Path(__file__).resolve().parent
-# One fault of the network, and one of a process.
-CI = ["masters-cut-apart", "leader-killed"]
+# A fault of the network, one of a process, and a loss that the checks must notice.
+CI = ["masters-cut-apart", "leader-killed", "canary-all-forgotten"]
 # Debug builds on a shared machine are slow.
 CI_PATIENCE = 4
 USAGE = 64
