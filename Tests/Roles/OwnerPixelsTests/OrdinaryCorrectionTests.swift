@@ -50,7 +50,7 @@ import Testing
   }
 
   @Test func noneRaisesADoubtOrLosesAnything() async throws {
-    let count = getenv("SFMEDIR_CORRECTIONS").flatMap { Int(String(cString: $0)) } ?? 20
+    let count = getenv("SFMEDIR_CORRECTIONS").flatMap { Int(String(cString: $0)) } ?? 30
     var random = SplitMix64(seed: 116)
     for number in 1...max(1, count / Self.perStudy) {
       var study = try await makeStudy(number)
