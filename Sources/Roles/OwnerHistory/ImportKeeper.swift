@@ -66,6 +66,8 @@ struct ImportKeeper: Sendable {
       let now = Runtime.clock.wallTime().milliseconds
       let begun = OpenImport(ticket: ticket, state: .running, beganAtMilliseconds: now)
       draft[ticket.row].set(begun, parent: nil)
+      // Masters keep the history while this row exists, even with `undo_days = 0`.
+      draft[ticket.leaseRow].set(ImportLease(ticket: ticket, renewals: 0), parent: nil)
     }
   }
 

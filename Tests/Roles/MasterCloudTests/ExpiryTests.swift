@@ -70,6 +70,32 @@ import Testing
     #expect(try await keptFiles(afterDays: 100) == 0)
   }
 
+  @Test func withoutUndoDaysTheHistoryLastsWhileAnImportIsOpen() async throws {
+    let brief = try await harness.restart { $0.undoDays = 0 }
+    let master = brief.master
+    let prompt = Expiry(
+      undoDays: 0, state: master.state, log: master.log, keys: master.keys, audit: trail)
+    let facts = RowFacts(type: RowHistory.importLeaseType, hasNoHistory: true)
+    let lease = SealedRow(.typed, Array(repeating: 7, count: 16), facts)
+    let before = object.labels(ofFile: 0)
+    var imported = before.next()
+    imported.command = [UInt8](repeating: 0xAA, count: 16)
+    try await brief.owner.commit([before, lease])
+    try await brief.owner.commit([imported])
+    try await prompt.run()
+    let request = ReadRowsRequest(selection: .commandDigits(imported.command.hex))
+    let open = try await brief.owner.collect(MasterCloudMethods.readRows, request)
+    #expect(open.flatMap(\.rows).map(\.version).sorted() == [1, 2])
+    #expect(open.allSatisfy { $0.undoDays > 0 })
+
+    try await brief.owner.commit([lease.next { $0.deleted = true }])
+    try await prompt.run()
+    let kept = try await brief.owner.rows(.historyOf(before.id)).filter { $0.id == before.id }
+    #expect(kept.map(\.version) == [2])
+    let ended = try await brief.owner.collect(MasterCloudMethods.readRows, request)
+    #expect(ended.map(\.undoDays) == [0])
+  }
+
   @Test func theRunningTimeIsNeverAheadOfTheLeadersClock() async throws {
     let clock = ManualClock()
     let workers = Workers(clock: clock, logger: CapturedLog().logger)

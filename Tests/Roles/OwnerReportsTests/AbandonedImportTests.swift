@@ -72,6 +72,23 @@ import Testing
     #expect(fixture.network.audit.alarms.map(\.action) == ["partial import"])
   }
 
+  /// Masters know the rows of type 41, and keep the history while there is one.
+  @Test(arguments: [false, true])
+  func mastersSeeAnImportFromItsBeginningToItsEnd(finishes: Bool) async throws {
+    func leases() async throws -> Int {
+      let request = ReadRowsRequest(selection: .type(41))
+      return try await fixture.owner.rows.read(request, .background()).rows.count
+    }
+    _ = try await begin()
+    #expect(try await leases() == 1)
+    if finishes {
+      _ = try await site.call(ImageOwnerMethods.finishLabelImport, ticket)
+    } else {
+      _ = try await site.call(ImageOwnerMethods.abandonLabelImport, ticket)
+    }
+    #expect(try await leases() == 0)
+  }
+
   @Test func aRenewedImportGoesOnAndAFinishedOneStays() async throws {
     let her = try await begin()
     let jobs = fixture.restarted(with: fixture.owner.models).jobs

@@ -62,9 +62,7 @@ struct RowCalls: Sendable {
     let site = context.identity.site
     try await log.readBarrier()
     let now = Runtime.clock.wallTime()
-    let dates = try await queries.read(context) {
-      try $0.rowHistory.dates(undoDays: undoDays, at: now)
-    }
+    let dates = try await undoableDates(for: request, at: now, context)
     // Round up, except for the hour in which a version awaits its expiry.
     let period = now.duration(since: dates.lowerBound) + Duration.hours(23)
     let days = UInt32(period.components.seconds / 86_400)
@@ -109,6 +107,22 @@ struct RowCalls: Sendable {
       try await queries.stream(versions, context, { try $0.row($1, at: site) }, send: send)
     }
     if !hasSent { try await send([]) }
+  }
+
+  /// Returns the dates of the changes that can be undone. With `undo_days = 0`, a command is still
+  /// found while an import is open, so that an owner can take that import back.
+  private func undoableDates(
+    for request: ReadRowsRequest, at now: Timestamp, _ context: CallContext
+  ) async throws -> ClosedRange<Timestamp> {
+    let site = context.identity.site
+    return try await queries.read(context) { (reader) -> ClosedRange<Timestamp> in
+      let history = reader.rowHistory
+      var days = undoDays
+      if days == 0, case .commandDigits? = request.selection, try history.hasOpenImport(at: site) {
+        days = 1
+      }
+      return try history.dates(undoDays: days, at: now)
+    }
   }
 
   private func latestCommands(

@@ -41,9 +41,20 @@ struct Expiry: Sendable {
     if examined.withLock({ $0 }) != until { try await eraseFiles() }
     let expired = ForgetHistory(replacedUntilMilliseconds: until.milliseconds)
     for forget in [expired] + keys.ring.retiredHistory {
-      while !isHeld, try await state.read({ try $0.rowHistory.hasVersions(for: forget) }) {
+      while !isHeld, try await isDue(forget) {
         try await log.propose(.forgetHistory(forget)).check()
       }
+    }
+  }
+
+  /// Returns whether there are versions to delete now. With `undo_days = 0`, they wait for the end
+  /// of open imports, because an owner needs them to take an abandoned one back.
+  private func isDue(_ forget: ForgetHistory) async throws -> Bool {
+    let waitsForImports = undoDays == 0 && forget.retiredKey == nil
+    return try await state.read { (reader) -> Bool in
+      let history = reader.rowHistory
+      if waitsForImports, try history.hasOpenImport() { return false }
+      return try history.hasVersions(for: forget)
     }
   }
 

@@ -16,7 +16,21 @@ package struct RowHistory: StateTable {
     let number: Int64
   }
 
+  /// The type of the row that exists while an import of labels may still be taken back
+  /// (docs/formats/rows.md#open-imports).
+  package static let importLeaseType: UInt32 = 41
+
   private static let versionsAtOnce = 1000
+
+  /// Returns whether an import of labels is open at the site, or at any site for nil.
+  package func hasOpenImport(at site: String? = nil) throws -> Bool {
+    let key = DatabaseValue.blob(TypedRowIndex.Key.type(Self.importLeaseType).bytes)
+    guard let site else {
+      return try database.hasRow(
+        "sites s CROSS JOIN typed_keys t ON t.site = s.site AND t.key = ?", [key])
+    }
+    return try database.hasRow("typed_keys WHERE site = ? AND key = ?", [.text(site), key])
+  }
 
   /// Returns up to 100 ids of the site's commands that begin with the prefix. Honest daemons choose
   /// random ids, so they stay below that limit.
