@@ -33,5 +33,9 @@ struct StateRows: RowSource {
     return Set(try copies.compactMap { try state.objectTable.entry($0.objectID)?.series })
   }
 
+  func isHeld(_ series: SeriesID) throws -> Bool {
+    try !state.holdTable(of: site).ids(under: series.bytes).isEmpty
+  }
+
   func text(ofReport label: Label) throws -> String { try walk.text(ofReport: label, at: site) }
 }

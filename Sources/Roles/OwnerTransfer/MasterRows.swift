@@ -39,6 +39,12 @@ struct MasterRows: RowSource {
     return series
   }
 
+  func isHeld(_ series: SeriesID) async throws -> Bool {
+    let draft = try Draft(at: owner, context)
+    let holds = try await draft.holds(under: [series.bytes])
+    return !holds.isEmpty
+  }
+
   func text(ofReport label: Label) async throws -> String {
     try await owner.text(ofReport: label, context)
   }

@@ -146,6 +146,60 @@ import Testing
     #expect(try await new.site.review.pictures(of: corrected.fileID).pictures[0].state == .blocked)
   }
 
+  private func omissions() async throws -> [String] {
+    let site = try old.site
+    let files = try await site.allFiles()
+    return try await SiteTables(at: site, of: files, lists: []).attachments.omissions
+  }
+
+  @Test func theProtectionsOfRemovedFilesAreNamedUnlessTheFilesMove() async throws {
+    let blocked = try await store(1).reply
+    let boxed = try await store(2).reply
+    let frozen = try await store(3)
+    let held = try await store(4, [.patientID: "P-3", .patientName: "HELD"]).reply
+    let released = try await store(5).reply
+    try await old.pass("pixels")
+    try await freeze(frozen.digest)
+    try await old.decide(.block, blocked.seriesID)
+    try await old.decide(ReviewChange(id: boxed.fileID, add: [Self.box]))
+    for one in [frozen.reply, held, released] { try await old.decide(.block, one.fileID) }
+    try await old.decide(.release, released.fileID)
+    for one in [blocked, boxed, frozen.reply, held, released] { try await old.remove(one.studyID) }
+    try await old.hold(.patient("P-3"))
+    let named = try await omissions().map { line in String(line.prefix { $0 != ";" }) }
+    let block = "the block of the removed series \(blocked.seriesID.shortID) cannot move"
+    let box = "the box of the removed file \(boxed.fileID.shortID) cannot move"
+    #expect(named == [block, box])
+    for one in [blocked, boxed] { try await old.remove(one.studyID, restores: true) }
+    #expect(try await omissions() == [])
+  }
+
+  @Test func theBlockOfAReplacedSeriesIsNoOmission() async throws {
+    let first = try await store(1).reply
+    try await old.pass("pixels")
+    try await old.decide(.block, first.seriesID)
+    try await store(1, [.seriesUID: "1.9.77"])
+    #expect(try await omissions() == [])
+  }
+
+  @Test func aliasesThatCannotMoveAreNamed() {
+    func count(stating id: String, of ids: [String], isMixed: Bool) -> Int {
+      var record = PatientRecord(aliases: ids.map { PatientAlias(id: $0) })
+      if isMixed { record.doubts = [PatientDoubt(reason: .mixed)] }
+      var file = FileEntry(fileID: [1], patientID: [2], patient: record)
+      var metadata = FileMetadata(fileDigest: [3])
+      metadata.dicom = DicomAttributes(patientID: id)
+      file.metadata = metadata
+      var table = AttachmentTable()
+      table.add([file])
+      return table.omissions.count
+    }
+    #expect(count(stating: "P-1", of: ["P-1", "P-2"], isMixed: false) == 0)
+    #expect(count(stating: "P-1", of: ["P-1", "P-1"], isMixed: true) == 0)
+    #expect(count(stating: "P-1", of: ["P-1", "P-2"], isMixed: true) == 1)
+    #expect(count(stating: "P-3", of: ["P-1", "P-2"], isMixed: false) == 1)
+  }
+
   @Test func anAliasThatNoFileStatesMoves() async throws {
     let former = try await store(1, [.patientID: "OLD"]).reply
     let present = try await store(2, [.patientID: "NEW"]).reply

@@ -42,9 +42,19 @@ package struct AttachmentTable {
 
   /// Notes exported files, also removed ones. They must be all that their patients have.
   package mutating func add(_ files: [FileEntry]) {
-    for (alias, file) in PatientTable.unstatedAliases(of: files) {
+    var stranded: Set<String> = []
+    for unstated in PatientTable.unstatedAliases(of: files) {
+      guard let file = unstated.file else {
+        stranded.insert(unstated.patientID.shortID)
+        continue
+      }
       ranks[file.fileID] = [0] + (file.metadata?.fileDigest ?? [])
-      items.append(Carried(subjects: [file.fileID], value: .formerAlias(alias)))
+      items.append(Carried(subjects: [file.fileID], value: .formerAlias(unstated.alias)))
+    }
+    for patient in stranded.sorted() {
+      stated.append(
+        "the Patient IDs and names of the patient \(patient) that no file states cannot move;"
+          + " decide its proposed split, or else upload or restore a file that states it")
     }
     for file in files {
       guard let metadata = file.metadata else { continue }
@@ -76,7 +86,7 @@ package struct AttachmentTable {
         if case .datasetCase(let one)? = item.value {
           return "the data set \(one.name):\(one.version) lacks the file \(lost.shortID)"
         }
-        // What is attached to removed files stays behind with them.
+        // What is attached to removed files stays behind with them. `stated` has their protections.
         if lost == item.subjects[0] { return nil }
         return "an attachment of \(item.subjects[0].shortID) names \(lost.shortID), which is gone"
       }

@@ -6,7 +6,8 @@ import SiteRules
 
 /// The decisions of the review, with the values from which another cluster derives their ids.
 extension SiteAttachments {
-  func readDecisions() async throws {
+  /// - Parameter filesOfSets: the ids of the files that are exported even if they are removed.
+  func readDecisions(filesOfSets: Set<[UInt8]>) async throws {
     var stored: [RowName: ReviewDecision] = [:]
     var decided: Set<SeriesID> = []
     try await forEach(ReviewDecision.self) { decision, row in
@@ -33,19 +34,21 @@ extension SiteAttachments {
     for (place, row) in kept.enumerated() {
       for token in row.tokens { places[token, default: []].append(place) }
     }
+    var moved = MovedProtections()
     for series in decided.sorted() {
-      try await addDecisions(of: series, stored) { pictures in
+      try await addDecisions(of: series, stored, filesOfSets, noting: &moved) { pictures in
         Set(pictures.flatMap(\.tokens).flatMap { places[$0] ?? [] }).sorted().map { kept[$0] }
       }
     }
+    for problem in moved.omissions(among: kept) { try await omit(problem) }
   }
 
   /// Adds the decisions that hold for a series and its files, also the borrowed ones.
   ///
   /// - Parameter kept: returns the rows that name any of some pictures.
   private func addDecisions(
-    of series: SeriesID, _ stored: [RowName: ReviewDecision],
-    kept: ([PictureName]) -> [KeptProtection]
+    of series: SeriesID, _ stored: [RowName: ReviewDecision], _ filesOfSets: Set<[UInt8]>,
+    noting moved: inout MovedProtections, kept: ([PictureName]) -> [KeptProtection]
   ) async throws {
     let files = try await source.files(of: series)
     let checks = try await checks(of: series)
@@ -59,6 +62,9 @@ extension SiteAttachments {
       check: checks?.check, device: checks?.check.device.map(source.naming.deviceID) ?? [],
       kept: kept(names)
     ) { stored[$0] }
+    var exported = files.filter { $0.removedAtMilliseconds == 0 || filesOfSets.contains($0.fileID) }
+    if exported.count < files.count, try await source.isHeld(series) { exported = files }
+    moved.add(exported.map { PictureName($0, finding($0)) }, of: series, decisions)
     var whole = decisions.ofSeries
     let verdict = whole?.verdict ?? .unspecified
     // A release covers no later file, and the times of files do not move.

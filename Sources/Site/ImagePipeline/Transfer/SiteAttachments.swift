@@ -19,6 +19,9 @@ package protocol RowSource {
   /// Returns the series that have files with these ids or tokens of instances.
   func series(withFiles names: [[UInt8]]) async throws -> Set<SeriesID>
 
+  /// Returns whether a legal hold covers the files of a series.
+  func isHeld(_ series: SeriesID) async throws -> Bool
+
   /// Returns the whole text of a label that has only the beginning of its report.
   func text(ofReport label: Label) async throws -> String
 }
@@ -36,11 +39,11 @@ package struct SiteAttachments {
   }
 
   package func read() async throws {
-    try await readDecisions()
+    let filesOfSets = try await readDatasets()
+    try await readDecisions(filesOfSets: filesOfSets)
     try await readDoubts()
     try await readWaitingResults()
     try await readKeptStatements()
-    try await readDatasets()
   }
 
   func add(_ value: Carried.Value, of subjects: [[UInt8]] = []) async throws {
@@ -99,7 +102,8 @@ package struct SiteAttachments {
     for _ in parts { try await omit("a result that waits for its study is incomplete") }
   }
 
-  private func readDatasets() async throws {
+  /// Adds the data sets and their cases, and returns the ids of their files.
+  private func readDatasets() async throws -> Set<[UInt8]> {
     var sets: [[UInt8]: Dataset] = [:]
     // The version 0 marks cases that are being written or deleted.
     try await forEach(Dataset.self) { stored, _ in
@@ -109,7 +113,8 @@ package struct SiteAttachments {
       if set.deletedAtMilliseconds == 0 { sets[set.id] = set }
       try await add(.dataset(set))
     }
-    if sets.isEmpty { return }
+    if sets.isEmpty { return [] }
+    var kept: Set<[UInt8]> = []
     try await forEach(DatasetCase.self) { stored, row in
       guard let set = sets[DatasetRows.set(of: row.name.id)] else { return }
       var content = stored
@@ -117,7 +122,9 @@ package struct SiteAttachments {
       let carried = CarriedCase(
         datasetID: set.id, name: set.name, version: set.version, content: content)
       let files = DatasetRows.files(in: row.facts.keptFiles).map(\.bytes)
+      kept.formUnion(files)
       try await add(.datasetCase(carried), of: files)
     }
+    return kept
   }
 }

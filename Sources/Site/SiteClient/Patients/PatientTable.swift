@@ -77,14 +77,19 @@ package struct PatientTable: Sendable {
       .sorted { $0.lexicographicallyPrecedes($1) }
   }
 
-  /// Returns the aliases that no visible file states, each with a file that states its patient.
-  package static func unstatedAliases(of files: [FileEntry])
-    -> [(alias: PatientAlias, file: FileEntry)]
-  {
+  /// An alias that no visible file states.
+  package struct UnstatedAlias: Sendable {
+    package let alias: PatientAlias
+    package let patientID: [UInt8]
+    /// A file that states the patient; nil if there is none, or if a split is proposed.
+    package let file: FileEntry?
+  }
+
+  package static func unstatedAliases(of files: [FileEntry]) -> [UnstatedAlias] {
     let known = files.filter { $0.removedAtMilliseconds == 0 && $0.patient?.aliases.count ?? 0 > 1 }
-    var found: [(alias: PatientAlias, file: FileEntry)] = []
-    for own in Dictionary(grouping: known, by: \.patientID).values {
-      guard let record = own[0].patient, !record.hasSeveralPeople else { continue }
+    var found: [UnstatedAlias] = []
+    for (id, own) in Dictionary(grouping: known, by: \.patientID) {
+      guard let record = own[0].patient else { continue }
       let aliases = record.aliases.filter { !$0.isUnconfirmed }
       let traits = aliases.map { PatientTraits($0) }
       var unstated = Set(aliases.indices)
@@ -98,8 +103,11 @@ package struct PatientTable: Sendable {
         if let witness, witness.digest.lexicographicallyPrecedes(metadata.fileDigest) { continue }
         witness = (file, metadata.fileDigest)
       }
-      guard let witness else { continue }
-      for at in unstated.sorted() { found.append((alias: aliases[at], file: witness.file)) }
+      // Nobody has decided which of several people has the alias.
+      let bearer: FileEntry? = record.hasSeveralPeople ? nil : witness?.file
+      for at in unstated.sorted() {
+        found.append(UnstatedAlias(alias: aliases[at], patientID: id, file: bearer))
+      }
     }
     return found
   }
