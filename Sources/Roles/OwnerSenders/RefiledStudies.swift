@@ -24,7 +24,7 @@ struct RefiledStudies {
 
   private static let maximumStudies = 16
   /// The number of another person's pictures that no logo or title page explains.
-  private static let severalPictures = 3
+  static let severalPictures = 3
 
   private init(_ draft: Draft) {
     self.draft = draft
@@ -99,10 +99,10 @@ struct RefiledStudies {
         .filter { losses[$0.study]?.pictures.contains(picture) != true }
       // A picture that several people have in the PACS is a logo or a test pattern.
       guard let first = places.first,
-        places.allSatisfy({ isOnePerson(first.patient, $0.patient) })
+        places.allSatisfy({ register.agree(first.patient, $0.patient) })
       else { continue }
       moved += 1
-      if isOnePerson(loss.place.patient, first.patient) { continue }
+      if register.agree(loss.place.patient, first.patient) { continue }
       foreign += 1
       for place in places { strangers[place.study] = place }
     }
@@ -111,10 +111,13 @@ struct RefiledStudies {
       loss.isWhole && 2 * moved <= loss.pictures.count && foreign < Self.severalPictures
     return hasExpired ? [] : strangers.values.sorted { $0.study < $1.study }
   }
+}
 
-  private func isOnePerson(_ one: PatientID, _ other: PatientID) -> Bool {
+extension PatientRegister {
+  /// Whether no more than an ordinary correction lies between two loaded patients.
+  func agree(_ one: PatientID, _ other: PatientID) -> Bool {
     one == other
-      || PatientMatch.areOnePerson(register[one]?.confirmed ?? [], register[other]?.confirmed ?? [])
+      || PatientMatch.areOnePerson(self[one]?.confirmed ?? [], self[other]?.confirmed ?? [])
   }
 }
 

@@ -9,7 +9,7 @@ package struct SenderFeature: OwnerFeature {
 
   package init(_ owner: Owner) { self.owner = owner }
 
-  package var commitRules: [any CommitRule] { [SamplingRule(), DoubtAlarm()] }
+  package var commitRules: [any CommitRule] { [SamplingRule(), DoubtAlarm(), RenamingRule()] }
 
   package func register(on router: inout Router) { StoredCheck.register(on: &router, at: owner) }
 

@@ -1,5 +1,7 @@
 import Base
+import Cases
 import Dicom
+import ImagePipeline
 import ImageTestSupport
 import Messages
 import OwnerCore
@@ -16,6 +18,7 @@ import Testing
 @Suite(.calls, .teardown) struct RefiledTests {
   private let fixture: OwnerFixture
   private let gateway: OwnerFixture
+  private let list = RowName(.list, [UInt8](repeating: 1, count: 16))
   private let clara = Person.anna.with([
     .patientID: "300", .patientName: "Claes^Clara", .birthDate: "20010203",
   ])
@@ -149,6 +152,81 @@ import Testing
     try await gateway.store(all: files(2, of: .bernd, shades: [1]))
     if isFormer { #expect(try await fixture.pass("samples") == 0) }
     #expect(try await twins(of: listed(2)) == ["1.8.1"])
+  }
+
+  // MARK: What is attached
+
+  private func values(_ key: String, of file: StoreReply) async throws -> [String] {
+    let entry = try await fixture.listed().first { $0.fileID == file.fileID }
+    return entry?.metadata?.labels.values(of: key) ?? []
+  }
+
+  private func mark(_ file: StoreReply, as finding: String) async throws {
+    var label = Label(key: "finding", value: finding)
+    label.frameNumber = 1
+    let change = LabelChange(target: SubjectTarget(name: .id(file.fileID)), labels: [label])
+    _ = try await fixture.ask(ImageOwnerMethods.setLabels, .init(changes: [change]))
+  }
+
+  /// Gives a file a label, a mark and an entry in the list, and its study a diagnosis.
+  private func attach(to file: StoreReply) async throws {
+    try await fixture.label(.id(file.studyID), ["diagnosis": "B18.2"])
+    try await fixture.label(.id(file.fileID), ["motion": "no"])
+    try await mark(file, as: "tear")
+    let entries = [CaseListEntry(fileID: file.fileID, note: "a tear")]
+    let value = CaseList(listID: list.id, name: "course", entries: entries).encoded()
+    try await fixture.network.site().change(list, .edit) { $0.content.value = value }
+  }
+
+  private func saved() async throws -> [[UInt8]] {
+    let row = try await fixture.network.site().row(list)
+    return try CaseList(decoding: row.content.value).entries.map(\.fileID)
+  }
+
+  @Test(arguments: [true, false], [true, false])
+  func attachmentsFollowRejectedPictures(keepsSeries: Bool, isNoteFirst: Bool) async throws {
+    let old = try await gateway.store(all: [1, 2].map { slice($0, shade: $0).file() })
+    try await attach(to: old[0])
+    if isNoteFirst { try await gateway.store(note) }
+    let place: Person = keepsSeries ? [:] : [.studyUID: "1.8.2", .seriesUID: "1.9.2"]
+    let first = try await gateway.store(slice(11, shade: 1, place))
+    let second = try await gateway.store(slice(12, shade: 2, place))
+    if !isNoteFirst { try await gateway.store(note) }
+    #expect(try await values("motion", of: first) == ["no"])
+    #expect(try await values("finding", of: first) == ["tear"])
+    #expect(try await values("finding", of: second) == [])
+    #expect(try await values("diagnosis", of: second) == ["B18.2"])
+    #expect(try await saved() == [first.fileID])
+  }
+
+  @Test func theRemovalOfARefiledStudyPassesMarksOnAndLetsItsDiagnosisWait() async throws {
+    let old = try await gateway.store(all: files(1, of: .anna, shades: [1]))[0]
+    try await attach(to: old)
+    let new = try await gateway.store(all: files(2, of: .bernd, shades: [1]))[0]
+    try await mark(new, as: "cyst")
+    #expect(try await doubted([listed(2, [1]), listed(1)]) == ["1.8.1"])
+    #expect(try await saved() == [old.fileID])
+    try await fixture.remove(old.studyID)
+    #expect(try await values("finding", of: new).sorted() == ["cyst", "tear"])
+    #expect(try await values("diagnosis", of: new) == [])
+    #expect(try await saved() == [new.fileID])
+    let doubt = StudyDoubt(reason: .statements, otherPatient: old.patientID)
+    #expect(try await doubts(of: 2) == [doubt])
+  }
+
+  /// A stranger's copy without a doubt, a shared title page, and a picture that two studies have.
+  @Test(
+    arguments: [(false, [1, 2], 1), (true, [1, 3], 1), (true, [1, 2], 2)] as [(Bool, [Int], Int)])
+  func equalPixelsAlonePassNothingOn(isHers: Bool, shades: [Int], copies: Int) async throws {
+    let old = try await gateway.store(all: files(1, of: .anna, shades: [1, 2]))[0]
+    try await attach(to: old)
+    let person: Person = isHers ? .anna : .bernd
+    for number in 1...copies {
+      try await gateway.store(all: files(1 + number, of: person, shades: shades))
+    }
+    try await fixture.remove(old.studyID)
+    #expect(try await Set(fixture.labels()) == [""])
+    #expect(try await saved() == [old.fileID])
   }
 
   // MARK: Former versions

@@ -215,7 +215,8 @@ final class Hospital: @unchecked Sendable {
   }
 
   /// Gives the pixels to another person under all new UIDs. The misfiled study leaves the PACS, and
-  /// stays in the archive with what is attached to it. Only blocks and boxes know the pixels.
+  /// stays in the archive with what is attached to it. Blocks and boxes follow at once, and the
+  /// rest only with a removal of the misfiled study, which is not drawn.
   private func refile(_ study: Truth.Study) async {
     let person = Random.element(Truth.names.indices.filter { $0 != study.person })!
     let uid = fresh()

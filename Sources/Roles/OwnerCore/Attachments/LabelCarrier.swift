@@ -15,8 +15,9 @@ struct LabelCarrier: AttachmentCarrier {
     async throws
   {
     // The lookup of an upload has the counts of its own places. That of a returning copy has not.
+    let copiesReturn = draft.passages.arriving.isEmpty && draft.passages.renamed.isEmpty
     let returning = passages.filter {
-      draft.passages.arriving.isEmpty && !$0.replacements.isEmpty && $0.from.series != $0.to.series
+      copiesReturn && !$0.replacements.isEmpty && $0.from.series != $0.to.series
     }
     let places = returning.flatMap { [$0.from, $0.to] }
     let names: [[UInt8]] = places.map(\.study.bytes) + places.compactMap(\.series?.bytes)
@@ -29,13 +30,19 @@ struct LabelCarrier: AttachmentCarrier {
     }
     // The labels of a place that keeps other files are not about a copy that only returns from it.
     let emptied = Set(returned.filter { draft.found.counts($0.key.bytes).files <= $0.value }.keys)
+    var arrived: [Subject: Set<FileID>] = [:]
+    for passage in passages where passage.isRenaming {
+      for level in Journey.levels(of: passage) {
+        arrived[level.new, default: []].formUnion(passage.replacements.map(\.new))
+      }
+    }
 
     for passage in passages {
       guard let series = passage.to.series else { continue }
-      let isReturn = passage.replacements.isEmpty ? passage.isUndo : draft.passages.arriving.isEmpty
+      let isReturn = passage.replacements.isEmpty ? passage.isUndo : copiesReturn
       try Journey(
         passage: passage, series: series, attachments: attachments,
-        sources: isReturn ? emptied : nil, draft: draft
+        sources: isReturn ? emptied : nil, arrived: arrived, draft: draft
       ).run()
     }
   }
@@ -48,6 +55,8 @@ private struct Journey {
   let attachments: [StudyAttachment]
   /// The only studies and series whose labels follow, or nil if those of all do.
   let sources: Set<Subject>?
+  /// The renamed files, which the counts of their studies and series include.
+  let arrived: [Subject: Set<FileID>]
   let draft: Draft
 
   /// Returns the former and the new study, and then the series.
@@ -60,6 +69,7 @@ private struct Journey {
   }
 
   func run() throws {
+    let isRenaming = passage.isRenaming
     var left: [Label] = []
     for (old, new) in Self.levels(of: passage) {
       let follows = old != new && sources?.contains(old) != false
@@ -67,11 +77,13 @@ private struct Journey {
       left = []
       if labels.isEmpty { continue }
       let present = draft.labels(of: new)
-      if old == new || draft.found.counts(new.bytes).files > 0 {
+      let passed: Int = arrived[new]?.count ?? 0
+      if old == new || draft.found.counts(new.bytes).files > UInt64(passed) {
         left = labels.missing(in: present)
       } else {
-        // The command that moves a series may have labelled its new study.
-        try set(passage.replacements.isEmpty ? labels.missing(in: present) : labels, of: new)
+        // The place of a moved series or of renamed files may have been labelled already.
+        let keepsOwn = passage.replacements.isEmpty || isRenaming
+        try set(keepsOwn ? labels.missing(in: present) : labels, of: new)
       }
     }
     if passage.replacements.isEmpty { return try set(left, of: .series(series)) }
@@ -80,6 +92,10 @@ private struct Journey {
       let new = Subject.file(replacement.new)
       guard let old = Subject(replacement.old.file.fileID), old != new else { continue }
       let own = following(old)
+      if isRenaming {
+        try add(left.overridden(by: own), to: new)
+        continue
+      }
       // A file that is sent again may have outdated labels of its own.
       if sources == nil, !draft.labels(of: new).isEmpty {
         draft[.labels(new)].content.labels.removeAll { !$0.isTextOfFile }
@@ -100,6 +116,14 @@ private struct Journey {
       if isPlaced, Labelling.placingKeys.contains(label.key) { return false }
       return !label.isTextOfFile && attachments.contains(label.attachment)
     }
+  }
+
+  /// Gives a stored file the marks that it lacks, and the labels about which it says nothing.
+  private func add(_ labels: [Label], to file: Subject) throws {
+    let present = draft.labels(of: file)
+    let missing = labels.missing(in: present)
+    let added = labels.filter { $0.hasPlace ? !present.contains($0) : missing.contains($0) }
+    if !added.isEmpty { try set(present + added, of: file) }
   }
 
   private func set(_ labels: [Label], of subject: Subject) throws {

@@ -30,9 +30,13 @@ struct ListCarrier: AttachmentCarrier, CommitRule {
       former.formUnion(copies.filter { $0 != file.fileID })
     }
     if former.isEmpty { return }
+    var renamed: [[UInt8]: [UInt8]] = [:]
+    for pair in draft.passages.renamed {
+      renamed[pair.old.file.fileID] = pair.new.file.instanceToken
+    }
     let entries = ListEntries(owner: draft.owner, context: committer.unattended.context)
     for (name, files) in try await entries.all() where !former.isDisjoint(with: files) {
-      try await entries.follow(Array(former.intersection(files)), in: name)
+      try await entries.follow(Array(former.intersection(files)), in: name, instances: renamed)
     }
   }
 
@@ -68,7 +72,7 @@ private struct ListEntries {
   /// Gives these entries of a list the visible copies of their instances. Returns the ids of which
   /// the site has no copy, not even a removed one.
   ///
-  /// - Parameter instances: the instance tokens of files that have expired, by their ids.
+  /// - Parameter instances: the present instance tokens of expired or renamed files, by their ids.
   @discardableResult
   func follow(_ files: [[UInt8]], in name: RowName, instances: [[UInt8]: [UInt8]] = [:])
     async throws -> [[UInt8]]
@@ -78,7 +82,7 @@ private struct ListEntries {
       try await draft.load(files, .samples)
       var tokens: [[UInt8]: [UInt8]] = [:]
       for id in files where !draft.found.copies(id).contains(where: draft.isVisible) {
-        tokens[id] = draft.found.copies(id).first?.file.instanceToken ?? instances[id]
+        tokens[id] = instances[id] ?? draft.found.copies(id).first?.file.instanceToken
       }
       let unknown = files.filter { draft.found.copies($0).isEmpty }
       if tokens.isEmpty { return unknown }

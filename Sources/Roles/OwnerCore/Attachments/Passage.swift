@@ -18,10 +18,12 @@ package struct Passage {
     package let series: SeriesID?
   }
 
-  /// A copy of an instance, and the file that takes its place. Both have one instance token.
+  /// A copy of an instance, and the file that takes its place.
   package struct Replacement {
     package let old: FileCopy
     package let new: FileID
+    /// The instance token of the new file.
+    package let instance: [UInt8]
   }
 
   /// One of `correction`, `otherPerson` and `merge`.
@@ -38,6 +40,9 @@ package struct Passage {
   /// Whether an undo makes the passage. The rows of the undone commands then have their earlier
   /// state in the draft already, so the passage concerns only what was attached since.
   package let isUndo: Bool
+
+  /// Whether the pictures have new SOP Instance UIDs. Their new files are stored already.
+  var isRenaming: Bool { replacements.contains { $0.instance != $0.old.file.instanceToken } }
 }
 
 /// Knows where some attachments are stored, and how to move them. ``StudyAttachment/fate(at:)``
@@ -85,6 +90,8 @@ struct PassageWork {
 
   /// The files of an upload, by the ids of the copies that they replace.
   var arriving: [[UInt8]: Successor] = [:]
+  /// Removed copies, and the stored files that have their pictures under other instance UIDs.
+  var renamed: [(old: FileCopy, new: FileCopy)] = []
   var carried: Set<Key> = []
   /// The ids of the replaced copies, whose entries in lists follow after the commit.
   var replacedEntries: Set<[UInt8]> = []
@@ -93,6 +100,14 @@ struct PassageWork {
 }
 
 extension Draft {
+  /// Lets a stored file take the place of a removed copy with another instance UID. The draft must
+  /// have looked up the studies and the series of both.
+  package func pass(_ old: FileCopy, to new: FileCopy) {
+    passages.renamed.append((old: old, new: new))
+    depend(on: old.object.row)
+    depend(on: new.object.row)
+  }
+
   /// Does with each attachment what the table says, for the passages that are not yet carried.
   ///
   /// Each commit begins with this. An upload calls it earlier too, because its collection, its own

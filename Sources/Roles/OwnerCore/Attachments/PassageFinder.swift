@@ -109,39 +109,42 @@ struct PassageFinder {
     return Place(patient: patient, study: id, series: series)
   }
 
-  /// Returns the removed copies whose place an arriving or a restored file takes.
+  /// Returns the removed copies whose place an arriving, a restored or a renamed file takes.
   private func replacements(in rows: [PlainRow]) -> [Way] {
     var ways: [Way] = []
     var indices: [[Place]: Int] = [:]
+    func add(_ copy: FileCopy, _ new: PassageWork.Successor?, instance: [UInt8]) {
+      guard let new, let lineage = draft.lineage(of: new.series) else { return }
+      let old = copy.object.lineage
+      let from = Place(patient: old.patient, study: old.study, series: old.series)
+      let to = Place(patient: lineage.patient, study: lineage.study, series: lineage.series)
+      let index = indices[[from, to]] ?? ways.count
+      if index == ways.count {
+        indices[[from, to]] = index
+        ways.append(Way(from: from, to: to, old: copy.object.common, new: new.described))
+      }
+      ways[index].replacements.append(
+        Passage.Replacement(old: copy, new: new.file, instance: instance))
+    }
     for row in rows {
       guard let object = draft.found.object(of: row.name) else { continue }
       let removed = Set(row.facts.removed).subtracting(draft.before(row.name).facts.removed)
       if removed.isEmpty { continue }
-      let old = object.lineage
-      let from = Place(patient: old.patient, study: old.study, series: old.series)
       for copy in draft.found.files(of: object) where removed.contains(copy.file.number) {
-        guard let new = successor(of: copy), let lineage = draft.lineage(of: new.series) else {
-          continue
-        }
-        let to = Place(patient: lineage.patient, study: lineage.study, series: lineage.series)
-        let index = indices[[from, to]] ?? ways.count
-        if index == ways.count {
-          indices[[from, to]] = index
-          ways.append(Way(from: from, to: to, old: object.common, new: new.described))
-        }
-        ways[index].replacements.append(Passage.Replacement(old: copy, new: new.file))
+        let new = draft.passages.arriving[copy.file.fileID] ?? successor(draft.rival(of: copy))
+        add(copy, new, instance: copy.file.instanceToken)
       }
+    }
+    for pair in draft.passages.renamed {
+      add(pair.old, successor(pair.new), instance: pair.new.file.instanceToken)
     }
     return ways
   }
 
-  private func successor(of copy: FileCopy) -> PassageWork.Successor? {
-    if let arriving = draft.passages.arriving[copy.file.fileID] { return arriving }
-    guard let rival = draft.rival(of: copy), let file = FileID(rival.file.fileID) else {
-      return nil
-    }
+  private func successor(_ stored: FileCopy?) -> PassageWork.Successor? {
+    guard let stored, let file = FileID(stored.file.fileID) else { return nil }
     return PassageWork.Successor(
-      file: file, series: rival.object.lineage.series, described: rival.object.common)
+      file: file, series: stored.object.lineage.series, described: stored.object.common)
   }
 
   // MARK: Events

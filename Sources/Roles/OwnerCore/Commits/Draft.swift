@@ -49,6 +49,8 @@ package final class Draft {
   package var erased = DraftTombstones()
   /// The commands that the draft takes back.
   package var undone: Set<CommandID> = []
+  /// Whether the draft removes files because a rejection note declares them expired.
+  package var removesExpired = false
 
   package init(at owner: Owner, _ context: CallContext) throws {
     self.owner = owner

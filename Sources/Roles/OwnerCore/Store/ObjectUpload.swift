@@ -221,6 +221,7 @@ struct ObjectUpload {
       if note.declaresExpiry, let stored = files.first?.object.lineage.study {
         for rule in owner.commitRules { try await rule.checkExpiry(of: stored, in: draft) }
       }
+      draft.removesExpired = note.declaresExpiry
       draft.set(files, removed: true)
       try await TombstoneLedger(draft).record(.rejected)
       try await committer.commit(draft)

@@ -54,7 +54,8 @@ private struct StatementJourney {
         let instance = replacement.old.file.instanceToken
         if instance.isEmpty { continue }
         ledger.successors[instance] = Holder(
-          subject: .file(replacement.new), series: passage.to.series, instance: instance)
+          subject: .file(replacement.new), series: passage.to.series,
+          instance: replacement.instance)
       }
     }
   }
