@@ -1,5 +1,7 @@
 """Describes the HTTP API, from the OpenAPI file that the web server serves."""
 
+import json
+
 import yaml
 
 from cluster.site.markup import ROOT, folded, inline, paragraphs, table
@@ -103,8 +105,10 @@ def _type(schema):
         return f"[{name}](#{name.lower()})"
     if "enum" in schema:
         return " or ".join(f"`{value}`" for value in schema["enum"])
-    if "oneOf" in schema:
-        return " or ".join(map(_type, schema["oneOf"]))
+    if "const" in schema:
+        return f"`{json.dumps(schema['const'])}`"
+    if choices := schema.get("oneOf") or schema.get("anyOf"):
+        return " or ".join(map(_type, choices))
     if "allOf" in schema:
         return " with ".join(map(_type, schema["allOf"]))
     kinds = schema["type"] if isinstance(schema["type"], list) else [schema["type"]]

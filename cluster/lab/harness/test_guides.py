@@ -1,4 +1,4 @@
-"""Checks that the guides have the headings whose commands other checks run.
+"""Checks that the guides have the headings whose commands other checks run, and one generator.
 
 Most of those checks need root and hours, and some need other packages. So this file does not import
 them, but finds the calls of `script` in their source.
@@ -10,6 +10,7 @@ import pytest
 
 from cluster.lab.harness import ROOT
 from cluster.lab.machines.guide import script
+from cluster.site import http_api
 
 pytestmark = pytest.mark.short
 
@@ -63,3 +64,7 @@ def test_each_heading_that_a_check_follows_has_commands():
     assert used, "no check calls script()"
     for guide, heading in used:
         assert script(ROOT / guide, heading).strip(), f"{guide}: {heading}"
+
+
+def test_the_site_can_describe_each_field_of_the_http_api():
+    assert "### GET /api/cases" in list(http_api.reference())
