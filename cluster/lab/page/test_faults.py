@@ -76,7 +76,9 @@ def test_broken_and_slow_clients_store_nothing_and_block_nobody(hospital):
         client.close()
 
 
-def test_searches_outlast_restarts_and_an_absent_daemon_is_reported(hospital):
+def test_searches_outlast_restarts_and_an_absent_daemon_is_reported(new_hospital):
+    # The shared hospital has no second master that could take over.
+    hospital = new_hospital("--encoder", "none")
     query, cluster = hospital.query, hospital.cluster
     page = hospital.page()
     search_with(page, query)
