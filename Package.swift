@@ -647,7 +647,8 @@ if Context.environment["FUZZ"] != nil {
     "DicomNetworkTests/NetworkFuzz"]).map { "Pictures/\($0).swift" }
   // With their own dependencies, these are all modules that those files import.
   let parsers: [Target.Dependency] = ["Buckets", "CZlib", "Campaigns", "ClusterClient",
-    "DicomNetwork", "Federation", "ImagePipeline", "KeyControl", "SegmentStore", "WebServer", "Words"]
+    "DicomNetwork", "Federation", "ImagePipeline", "KeyControl", "SegmentStore", "WebServer",
+    "Words"]
   package.targets.removeAll { $0.isTest || $0.path?.hasPrefix("Tests/") == true }
   package.products.append(.executable(name: "Fuzz", targets: ["Fuzz"]))
   package.targets.append(
