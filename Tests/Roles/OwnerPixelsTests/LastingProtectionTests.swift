@@ -17,6 +17,7 @@ import Testing
 
 /// Blocks and boxes across the copies of a picture. Each slice has pixels of its own.
 @Suite(.calls, .teardown) struct LastingProtectionTests {
+  private let staff: OwnerFixture
   private let fixture: OwnerFixture
   private static let station = DicomTag(0x0008, 0x1010, .sh)
   private static let box = ReviewBox(
@@ -26,7 +27,8 @@ import Testing
 
   init() throws {
     let rules = [CollectionRule(modality: "MR", collection: "research")]
-    fixture = try OwnerFixture(rules: rules, checksPixels: true).reviewer
+    staff = try OwnerFixture(rules: rules, checksPixels: true)
+    fixture = try staff.reviewer
     let eye = PixelEye(detector: "eye") { next in
       var findings: [PixelFinding] = []
       while let file = try await next() {
@@ -153,6 +155,27 @@ import Testing
     var left: [[UInt8]] = []
     try await fixture.owner.forEach(KeptProtection.self, .background()) { left.append($0.series) }
     #expect(left == [first.seriesID])
+  }
+
+  @Test(arguments: [1, 2])
+  func theErasureOfTheFormerPatientLeavesAFilesBlockToTheRightOne(series: Int) async throws {
+    let her = try await store(9, series: 9, [.studyUID: "1.8.9"])
+    let wrong = try await store(1)
+    try await fixture.decide(.block, wrong.fileID)
+    let his: [DicomTag: String] = [.patientID: "P-2", .patientName: "Brandt^Bernd"]
+    let right = try await store(1, series: series, his)
+    let reply = try await staff.ask(
+      ImageOwnerMethods.findErasureSubjects, SubjectTarget(name: .id(her.patientID)))
+    let order = ErasureOrder(
+      subjectIDs: reply.subjectIDs, orderedAtMilliseconds: 1_772_366_400_000,
+      patients: reply.erasedPatients)
+    #expect(try await fixture.network.carryOut(order).erasedFiles == 2)
+    try await fixture.daemon.purge()
+    #expect(try await states(right) == [.blocked])
+    // A copy under new UIDs borrows the block, so the rows are still there.
+    #expect(try await states(store(2, series: 3, shade: 1, his)) == [.blocked])
+    try await fixture.decide(ReviewChange(id: right.fileID, resets: true))
+    #expect(try await states(right) == [.unchanged])
   }
 
   @Test func theReleaseOfASeriesCoversItsCorrectedCopiesButNoLaterPixels() async throws {

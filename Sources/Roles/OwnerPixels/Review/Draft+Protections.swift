@@ -153,8 +153,8 @@ extension Draft {
     for other in others.subtracting([series]).sorted() { try await applyDecisions(to: other) }
   }
 
-  /// Deletes the kept protections of erased series and files, unless another series borrows them.
-  /// That series can be the right patient's copy of a misfiled study.
+  /// Deletes the kept protections of erased series and files, unless a series borrows them or one
+  /// of their instances has another copy. That can be the right patient's copy.
   func dropErasedProtections() async throws {
     var subjects: [[UInt8]: [(name: RowName, borrowers: [UInt8])]] = [:]
     try await owner.forEachPage(ofType: KeptProtection.rowType, context) { rows, cipher in
@@ -169,6 +169,11 @@ extension Draft {
     try await side.load(subjects.keys, .samples)
     let erased = subjects.filter { side.found.match($0.key).erased }.flatMap(\.value)
     try await load([], .samples, typed: erased.map(\.name.id) + erased.map(\.borrowers))
-    for row in erased where rows(withToken: row.borrowers).isEmpty { self[row.name].delete() }
+    for row in erased where rows(withToken: row.borrowers).isEmpty {
+      let instances = self[row.name].value(KeptProtection.self)?.pictures.map(\.instance) ?? []
+      try await side.load(instances, .objects)
+      let copies = instances.flatMap { side.found.copies($0) }
+      if copies.allSatisfy({ side.found.match($0.file.fileID).erased }) { self[row.name].delete() }
+    }
   }
 }

@@ -134,6 +134,8 @@ extension Draft {
   }
 
   /// Deletes the decisions about erased files. Masters drop those of an erased series themselves.
+  ///
+  /// The copies of an instance share a row, so it stays for a copy that names another patient.
   func dropDecisionsAboutErasedFiles() async throws {
     var files: [[UInt8]: RowName] = [:]
     try await owner.forEachPage(ofType: ReviewDecision.rowType, context) { rows, cipher in
@@ -145,6 +147,13 @@ extension Draft {
     try await load(files.keys, .samples)
     for (file, name) in files where found.match(file).erased {
       try await load(row: name)
+      if let series = SeriesID(self[name].facts.parent) {
+        try await load([series.bytes], .everything)
+        let others = copies(in: series).filter { $0.file.fileID != file }
+        if others.contains(where: { RowName.decision(about: $0.file, in: series) == name }) {
+          continue
+        }
+      }
       self[name].delete()
     }
   }
