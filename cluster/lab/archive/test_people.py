@@ -136,11 +136,12 @@ def test_each_officer_sees_whom_an_erasure_takes(lab):
     signed = text(sites, "admin", "decision", "--sign", decision["id"], config=eva)
     for part in ("Albers, Anna, born 1958-07-14", first["study_id"][:12], "2020-03-04"):
         assert part in signed
-    assert "Conrad" not in signed
+    assert "Conrad" not in signed and "in other patients' studies" in signed
     assert "Albers" not in str(decision) + text(sites, "admin", "audit", "--json")
 
     part = text(sites, "rm", "--erase", second["file_id"], config=eva)
     assert "1 file" in part and "Not erased: 1 study" in part and "Albers" in part
+    assert "in other patients' studies" not in part
 
 
 def people(sites):

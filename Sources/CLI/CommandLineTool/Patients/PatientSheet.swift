@@ -118,6 +118,15 @@ struct PatientSheet {
         + " answers at your site"
       throw failure
     }
+    // Also without shares: replaced copies may be all that is left of a patient.
+    defer {
+      if ids.contains(where: { Subject($0)?.level == .patient }) {
+        output.print(
+          "The erasure of a patient also takes the former versions and the waiting statements\n"
+            + "that name this patient in other patients' studies. They are not listed here.\n"
+            + "A legal hold on such a version refuses the whole erasure.\n")
+      }
+    }
     if shares.isEmpty {
       return warn(
         "nothing with these ids is stored at your site, so other studies of these patients are not"
