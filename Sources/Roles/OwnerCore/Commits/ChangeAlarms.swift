@@ -44,8 +44,8 @@ final class ChangeAlarms: Sendable {
     guard let first = studies.first?.shortID else { return }
     let others = studies.count > 1 ? " and of \(studies.count - 1) more" : ""
     let detail =
-      "\(command.person) has moved files of the study \(first)\(others) to another patient;"
-      + " see 'sfmedir history --person \(command.person)'"
+      "after a change by \(command.person), pictures of the study \(first)\(others) have another"
+      + " patient; see 'sfmedir history --person \(command.person)'"
     try await audit?.record(AuditEvent(action: "patient changed", detail: detail, isAlarm: true))
   }
 

@@ -14,8 +14,8 @@ import { sheet } from "./lists.js";
  * @typedef {Alias & {patient_id: string, aliases: Alias[], studies: Study[]}} Patient
  * @typedef {{text: string, patients: Patient[], merge: string[], split: string[]}} Doubt
  * @typedef {"confirm" | "accept" | "reject"} Answer
- * @typedef {{text: string, advice: string, study_id: string, other_study_id: string,
- *   patients: Patient[], waiting: string[], answers: Answer[]}} StudyDoubt
+ * @typedef {{reason: string, text: string, advice: string, study_id: string,
+ *   other_study_id: string, patients: Patient[], waiting: string[], answers: Answer[]}} StudyDoubt
  * @typedef {{doubts: Doubt[], studies: StudyDoubt[], more: boolean, withheld: number}} Doubts
  * @typedef {{title: Node | string, aliases: Alias[], studies: Study[]}} Side
  * @typedef {{act: "merge" | "split" | "move" | Answer, subjects: string[], to?: string}} Change
@@ -185,6 +185,8 @@ function studyCard(doubt, onDecide) {
     comparison(sides),
     doubt.waiting.map((text) => [h("h3", "This waits"), h("p.report", text)]),
     h("div.row", h("span.muted.gap", doubt.advice), choices),
+    doubt.reason === "refiled" &&
+      h("p.muted", `To remove the study, run: sfmedir rm ${doubt.study_id.slice(0, 12)}`),
   );
 }
 
