@@ -113,6 +113,13 @@ package struct PatientPlan: Sendable {
     return patients.contains { strangers.contains($0.patientID) }
   }
 
+  /// Whether one of the studies has a doubt that the act answers.
+  private var answersDoubt: Bool {
+    patients.flatMap(\.studies).contains { study in
+      studies.contains(study.studyID) && study.doubts.reasons.flatMap(\.answers).contains(act)
+    }
+  }
+
   /// The decision as a sentence.
   package var text: String {
     let first = patients.first?.title ?? ""
@@ -126,6 +133,8 @@ package struct PatientPlan: Sendable {
     case .move where patients.count == 1: return "The patient \(first) has \(counted) already."
     case .move: return "The patient \(first) gets \(counted)."
     case .confirmStudies: return "The archive keeps \(counted) as filed."
+    case .acceptStatements where !answersDoubt, .rejectStatements where !answersDoubt:
+      return "No reports or diagnoses wait at \(counted)."
     case .acceptStatements: return "The waiting reports and diagnoses belong to \(counted)."
     case .rejectStatements:
       return "The waiting reports and diagnoses do not belong to \(counted)."
