@@ -203,6 +203,17 @@ import Testing
     #expect(try await fixture.listed(.id(study.studyID)).count == 1)
   }
 
+  @Test func herErasureTakesTheHistoryOfAnAcceptanceThatWasUndone() async throws {
+    try await fixture.result(text)
+    try await giveAway(by: .correction)
+    let command = try await fixture.decideStatements(of: misfiled, accepting: true)
+    try await fixture.undo(command)
+    try await fixture.decideStatements(of: misfiled, accepting: false)
+    try await fixture.erase(.id(hers.patientID))
+    #expect(try await fixture.rowCount(of: KeptStatements.rowType) == 0)
+    #expect(try await !fixture.history().contains { $0.change.contains("Hepatitis") })
+  }
+
   @Test func atLevelTwoOnlyTheErasureOfAKeptReportWaitsForTheUpgrade() async throws {
     try await fixture.result(text)
     fixture.master.alter(MasterCloudMethods.lookup) { $0.level = 2 }

@@ -32,8 +32,10 @@ extension ErasureScope {
   func forgetDepartedLabels() throws {
     let former = try patients.flatMap { try departures(.study, from: $0) }
     let studies = try patients.flatMap(children(of:)) + former.map(\.id)
-    var left = try former + studies.flatMap { try departures(.series, from: $0) }
-    for study in former {
+    let decided = try patients.flatMap { try decidedStudies(withStatementsOf: $0) }
+    var left = try studies.flatMap { try departures(.series, from: $0) }
+    for study in former + decided {
+      left.append(study)
       left += try rows.names(.series, below: study.id).map {
         Departure(id: $0.id, leftAt: study.leftAt, version: study.version)
       }
@@ -49,6 +51,24 @@ extension ErasureScope {
         try forgetHistory(of: name, at: order.site)
       }
     }
+  }
+
+  /// Returns the studies at which this patient's kept statements have changed, each with the time
+  /// of the last change. Until then they may have been labels again, as between a decision and its
+  /// undo.
+  private func decidedStudies(withStatementsOf patient: [UInt8]) throws -> [Departure] {
+    // Masters do not know the types of rows (docs/formats/rows.md#kept-statements).
+    let digest = sha256(Array("SFMedIR/typed/1 row 24 ".utf8) + patient)
+    let token = Array(digest.prefix(ObjectLimits.tokenBytes))
+    var found: [Departure] = []
+    for name in try typedRowIndex(of: order.site).names(.token(token)) {
+      found += try database.all(
+        "SELECT parent, written_at, version FROM rows"
+          + " WHERE site = ? AND kind = ? AND id = ? ORDER BY version DESC LIMIT 1",
+        key(.typed, name.id)
+      ) { Departure(id: $0.blob(0), leftAt: $0.time(1), version: $0.integer(2)) }
+    }
+    return found.filter { $0.version > 1 && Subject($0.id)?.level == .study }
   }
 
   /// Deletes the former versions that name an erased patient or study, and so keep its rows.
