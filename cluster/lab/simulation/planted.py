@@ -97,8 +97,8 @@ PAIR_FAULTS = {
     "a block is lost in a move": [
         (
             "SiteAttachments",
-            "try await readDecisions()",
-            "if !PLANTED { try await readDecisions() }",
+            "try await readDecisions(filesOfSets: filesOfSets)",
+            "if !PLANTED { try await readDecisions(filesOfSets: filesOfSets) }",
         ),
     ],
     "a hold keeps no report": [
