@@ -200,7 +200,7 @@ struct ImportKeeper: Sendable {
       "abandoned import undone",
       metadata: ["command": "\(ticket.command.shortID)", "completely": "\(isUndone)"])
     if isUndone { return nil }
-    // Nobody else tells a person: the client is gone.
+    // The client is gone, so only an alarm can report the partial import.
     let detail =
       "the import of labels \(ticket.command.shortID) was cut off, and could not be taken back in"
       + " full; import its file again"

@@ -103,7 +103,7 @@ package struct PatientTable: Sendable {
         if let witness, witness.digest.lexicographicallyPrecedes(metadata.fileDigest) { continue }
         witness = (file, metadata.fileDigest)
       }
-      // Nobody has decided which of several people has the alias.
+      // If a split is proposed, the alias may belong to any of its people.
       let bearer: FileEntry? = record.hasSeveralPeople ? nil : witness?.file
       for at in unstated.sorted() {
         found.append(UnstatedAlias(alias: aliases[at], patientID: id, file: bearer))
