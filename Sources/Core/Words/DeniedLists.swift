@@ -265,7 +265,7 @@ struct DeniedLists {
   /// Whether a line has a heading, a field or a denial of its own.
   private func isStatement(_ line: Range<Int>) -> Bool {
     let end = endOfClause(in: line)
-    return passage.phrase(at: line.lowerBound, before: end, in: [.headings]) != nil
+    return passage.phrase(at: line.lowerBound, before: end, in: [.headings, .conclusions]) != nil
       || (line.lowerBound..<end).contains {
         passage.gaps[$0 + 1].contains(.colon)
           || passage.phrase(at: $0, before: end, in: Self.denials) != nil

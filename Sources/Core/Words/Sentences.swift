@@ -48,12 +48,12 @@ struct Sentences {
   }
 
   private func aboutFindings(_ sentences: [Range<Int>]) -> [Range<Int>] {
-    let firstFindings = sentences.first { heading(at: $0.lowerBound)?.section == .headings }
+    let firstFindings = sentences.first { [.headings, .conclusions].contains(heading(at: $0.lowerBound)?.section) }
     var skipped: Language.Section?
     return sentences.compactMap { sentence in
       var rest = sentence
       if let (section, end) = heading(at: sentence.lowerBound) {
-        skipped = section == .headings ? nil : section
+        skipped = [.headings, .conclusions].contains(section) ? nil : section
         rest = min(end, sentence.upperBound)..<sentence.upperBound
       } else if passage.field(of: sentence) != nil {
         skipped = nil
@@ -93,7 +93,7 @@ struct Sentences {
     return hasCapitals && following.contains(where: \.isLowercase) ? found : nil
   }
 
-  private static let headings: [Language.Section] = [.headings, .questions, .asides]
+  private static let headings: [Language.Section] = [.headings, .conclusions, .questions, .asides]
 
   private func endsSentence(before at: Int, lineStart: Int, start: Int) -> Bool {
     let gap = passage.gaps[at]

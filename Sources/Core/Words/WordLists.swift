@@ -16,7 +16,8 @@ public struct WordLists: Sendable {
     case endsClause, beginsStatement, sides, prefixes, supposes, qualifiers, and, or, fillers
     case findings, common, synonyms, includes
     case supposesPreceding, alternatives, recalls, presupposes, slight, normal, endings, shared
-    case followsItsNoun, statesNothing, opensThePast, supposesInAWord, with
+    case followsItsNoun, statesNothing, opensThePast, supposesInAWord, with, conclusions
+    case inHeadings
 
     /// The name of the section as a file writes it, such as "denies following".
     var title: String {
