@@ -162,7 +162,7 @@ package.targets += layer(
   .target(name: "CText", cxxSettings: [.unsafeFlags(["-O2", "-isystem", "/usr/include/opencv4"])],
     linkerSettings: ["opencv_dnn", "opencv_imgproc", "opencv_core"].map(library)),
   .target(name: "COpenBLAS", cSettings: vectorized, linkerSettings: [library("openblas")]),
-  .target(name: "Dicom", dependencies: ["Base", "CSystem", "CZlib"], swiftSettings: fast),
+  .target(name: "Dicom", dependencies: ["Base", "CSystem", "CZlib", "Words"], swiftSettings: fast),
   .target(name: "DicomNetwork", dependencies: ["Base", "Dicom", "Transport"],
     swiftSettings: onLoops),
   .target(name: "DicomWeb", dependencies: ["Base", "CDicom", "Dicom"]),

@@ -28,6 +28,7 @@ extension MethodRule {
     .init(ImageOwnerMethods.finishLabelImport, [.uploader, .web], isRoutine: true),
     .init(ImageOwnerMethods.abandonLabelImport, [.uploader, .web], .init("undid", .updated)),
     .init(ImageOwnerMethods.listEntries, [.uploader], .init("listed", .query)),
+    .init(ImageOwnerMethods.readDocument, [.uploader, .web, .gateway], isRoutine: true),
     .init(ImageOwnerMethods.readReport, [.uploader], .init("read a report", .read)),
     .init(
       ImageOwnerMethods.listWaitingReports, [.uploader], .init("listed waiting reports", .query)),

@@ -66,7 +66,7 @@ import Testing
     uploader officer auditor: ListRules ListHolds ExportHolds ImportHold ImportRule
     officer: SetRule RemoveRule ListDue ConfirmDate FindHolds PlaceHolds ReleaseHold
     web reader researcher uploader: CheckPixels
-    gateway web uploader: Store
+    gateway web uploader: ReadDocument Store
     reader admin operator: UserStatus
     gateway: Similar CheckSpool DoubtRefiled
     gateway uploader: CheckInstances CheckBarred CompareStudies GetBucketLag

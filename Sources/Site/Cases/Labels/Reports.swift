@@ -21,7 +21,12 @@ extension Label {
 
   /// Whether the label has the text of its own file, a structured report or a PDF.
   // Swift 6.3.1's optimiser crashes if it inlines this into `isNamedReport`.
-  @inline(never) public var isTextOfFile: Bool { edition?.status == .ofFile }
+  @inline(never) public var isTextOfFile: Bool {
+    edition?.isOfFile == true || edition?.status == .ofFile
+  }
+
+  /// Whether the label has a preliminary report.
+  public var isDraft: Bool { edition?.status == .preliminary }
 
   /// Whether the label is a version of a report that its sender has identified, as in HL7.
   @inline(never) var isNamedReport: Bool { edition != nil && !isTextOfFile }
