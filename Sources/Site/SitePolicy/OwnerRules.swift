@@ -70,6 +70,18 @@ extension MethodRule {
       ImageOwnerMethods.rejectStatements, [.uploader, .web],
       .init("rejected statements", .updated)),
     .init(
+      ImageOwnerMethods.announcePatients, [.uploader, .web, .gateway],
+      .init("announced changes of patients", .updated)),
+    .init(
+      ImageOwnerMethods.previewAnnouncements, [.uploader, .web],
+      .init("previewed changes of patients", .query)),
+    .init(
+      ImageOwnerMethods.acceptAnnouncements, [.uploader, .web],
+      .init("accepted changes of patients", .updated)),
+    .init(
+      ImageOwnerMethods.rejectAnnouncements, [.uploader, .web],
+      .init("rejected changes of patients", .updated)),
+    .init(
       ImageOwnerMethods.readWaitingStatements, [.uploader, .web],
       .init("read waiting statements", .read)),
     .init(

@@ -61,6 +61,8 @@ import Testing
     web uploader: BeginLabelImport RenewLabelImport FinishLabelImport AbandonLabelImport
     web uploader: MergePatients SplitPatient MoveStudies ConfirmPatients
     web uploader: ConfirmStudies AcceptStatements RejectStatements ReadWaitingStatements
+    web uploader: PreviewAnnouncements AcceptAnnouncements RejectAnnouncements
+    gateway web uploader: AnnouncePatients
     web uploader: ListReviewGroups ListReviewPictures ListReviewEvents DecideReview
     web uploader officer: GetPatients
     uploader officer auditor: ListRules ListHolds ExportHolds ImportHold ImportRule

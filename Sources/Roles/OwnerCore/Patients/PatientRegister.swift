@@ -245,6 +245,11 @@ package struct PatientWork {
   var merged: [PatientID] = []
   /// The objections that reach further series, which must leave their collections.
   package var withheld: Set<PatientConsent> = []
+  /// Whether the draft follows the hospital's announcements, or completes such a merge.
+  package var isAnnounced = false
+  /// The stored patients who are merged into another, or lose a value or their Patient ID, by an
+  /// announcement in this draft.
+  package var rewritten: Set<PatientID> = []
 }
 
 /// Completes the merges and objections of a draft that was committed.
