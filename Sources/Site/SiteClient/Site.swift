@@ -22,6 +22,8 @@ package struct Site: Sendable {
   private let channel: @Sendable (Role) throws -> Channel
   /// The free text that says why the calls are made, for the audit.
   private var reason: String?
+  /// The HL7 sender for which a gateway calls.
+  private var sender: String?
   /// What the cases are wanted for. The user's daemon decides what that admits.
   package private(set) var purpose = Purpose.browsing
   /// Whether files are read for a data set, which keeps removed and replaced ones.
@@ -91,6 +93,15 @@ package struct Site: Sendable {
   package func with(reason: String) -> Site {
     var site = self
     site.reason = reason
+    return site
+  }
+
+  /// Returns the client with which a gateway passes on the messages of an HL7 sender.
+  ///
+  /// - Parameter sender: the name from the gateway's settings. It must pass `Identity.isName`.
+  package func with(sender: String) -> Site {
+    var site = self
+    site.sender = sender
     return site
   }
 
@@ -188,6 +199,9 @@ package struct Site: Sendable {
       options.attribute(to: person, purpose: reason)
     } else if let reason {
       options.metadata = [MetadataEntry(key: Attribution.purposeKey, value: Array(reason.utf8))]
+    }
+    if let sender {
+      options.metadata.append(MetadataEntry(key: Attribution.senderKey, value: Array(sender.utf8)))
     }
     return options
   }

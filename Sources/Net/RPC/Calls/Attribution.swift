@@ -5,8 +5,17 @@ import Messages
 public enum Attribution {
   public static let personKey = "sfmedir-person"
   public static let purposeKey = "sfmedir-purpose"
+  /// The HL7 sender whose messages a gateway passes on. Its name follows ``Identity/isName(_:)``.
+  public static let senderKey = "sfmedir-sender"
   public static let maximumPurposeBytes = 200
   static let maximumPersonBytes = 300
+
+  /// Returns `GATEWAY:SENDER`, the name of an HL7 sender in the history and the audit. No member's
+  /// name has a colon, so a gateway cannot pose as a member, or as another gateway's sender.
+  public static func author(_ gateway: String, sender: String) -> String { "\(gateway):\(sender)" }
+
+  /// Returns the member who has made an author's calls: a sender's gateway, or the author itself.
+  public static func member(of author: String) -> String { String(author.prefix { $0 != ":" }) }
 }
 
 extension CallContext {
@@ -18,6 +27,19 @@ extension CallContext {
     guard let caller else { return nil }
     if caller.role.isPerson { return caller }
     return Delegation.isAllowed(to: caller.role) ? claimedPerson : nil
+  }
+
+  /// The HL7 sender for which a gateway makes the call. It changes no permission.
+  public var sender: String? {
+    guard caller?.role == .gateway else { return nil }
+    return text(Attribution.senderKey, Attribution.maximumPersonBytes)
+      .flatMap { Identity.isName($0) ? $0 : nil }
+  }
+
+  /// The name under which the history shows the changes of this call.
+  public var author: String? {
+    guard let node = caller?.node else { return nil }
+    return sender.map { Attribution.author(node, sender: $0) } ?? node
   }
 
   private var claimedPerson: Identity? {

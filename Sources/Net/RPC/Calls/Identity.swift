@@ -69,7 +69,8 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
   ///
   /// - Parameter node: the person's full name, as in ``node``.
   public static func person(named node: String) -> String {
-    guard let digits = node.split(separator: "-").dropFirst().last,
+    // A gateway chooses the names of its senders, which follow a colon.
+    guard !node.contains(":"), let digits = node.split(separator: "-").dropFirst().last,
       [UInt8](hex: String(digits))?.count == 8
     else { return node }
     return "\(site(of: node))/#\(digits)"

@@ -25,7 +25,7 @@ package struct Committer: Sendable {
   package init(_ action: RowAction, id: CommandID? = nil, at owner: Owner, _ context: CallContext) {
     self.owner = owner
     self.context = context
-    command = PlainRow.Command(action, by: (context.caller ?? owner.identity).node, id: id)
+    command = PlainRow.Command(action, by: context.author ?? owner.identity.node, id: id)
   }
 
   /// A committer that commits even if the caller has given up. Use it for changes that follow from
@@ -146,7 +146,8 @@ package struct Committer: Sendable {
   ) async throws -> CommitReply {
     try draft.checkDamagedObjects()
     let effects = ChangeEffects(of: rows, in: draft, storing: record)
-    let caller = draft.naming.token(.caller, Identity.person(named: command.person))
+    let caller = draft.naming.token(
+      .caller, Identity.person(named: Attribution.member(of: command.person)))
     let budget = owner.limits.removalsPerDay
     let summary = CommitSummary(rows, storing: record, in: draft)
     do {

@@ -116,7 +116,7 @@ extension ChangeSelection {
   package func includes(_ step: RowHistory.Step) -> Bool {
     let row = step.after
     return (row.command?.description ?? "").hasPrefix(commandDigits.lowercased())
-      && (person.isEmpty
+      && (person.isEmpty || Attribution.member(of: row.content.person) == person
         || Identity.person(named: row.content.person) == Identity.person(named: person))
       && (step.isDamaged || row.content.writtenAtMilliseconds >= sinceMilliseconds)
   }
