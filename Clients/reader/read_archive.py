@@ -39,6 +39,8 @@ IMAGE_KEY, THRESHOLD_KEY = 1, 2
 ROW_FACT, OBJECT_FACT, SHARING_FACT, SLAVE_FACT = 1, 2, 3, 9
 CONSENT_ROW, STUDY_ROW, SERIES_ROW, OBJECT_ROW, LABELS_ROW = 1, 2, 3, 4, 5
 TYPED_ROW = 8
+SECONDARY_CAPTURE = "1.2.840.10008.5.1.4.1.1.7"
+LAST_SERIES = 2**32 - 1
 REPORT_PART_BYTES = 60 << 10
 MANIFEST_BLOCK = 2
 
@@ -312,7 +314,32 @@ def open_file(own_key, file, parts):
     return original, data
 
 
-def restore_file(archive, record, file, parts, out):
+def study_dates(archive: Archive) -> dict[tuple[str, bytes], str]:
+    """export.md, Paths. Returns the date of each study that has one, by its site and id."""
+    best: dict[tuple[str, bytes], tuple[int, int, str]] = {}
+    for record in (fact.record for fact in archive.facts[OBJECT_FACT].values()):
+        if not any(file.salt and not file.removed_at_milliseconds for file in record.files):
+            continue
+        try:
+            row = archive.open_row(record.site, OBJECT_ROW, record.object_id)
+            study = record.site, archive.open_row(
+                record.site, SERIES_ROW, row.facts.parent).facts.parent
+            text = open_seal(hkdf(row.own_key, "SFMedIR/summary/1"), record.sealed_summary, b"\1")
+            common = parse("ObjectSummary", unpad(text)).common
+        except FAILURES:
+            continue  # The restore of its files reports the damage.
+        dicom = common.dicom
+        is_capture = (dicom.class_uid + ".").startswith(SECONDARY_CAPTURE + ".")
+        kind = 2 if not common.width else int(is_capture or bool(common.no_case))
+        digits = dicom.series_number.strip().removeprefix("+")
+        series = int(digits) if digits.isascii() and digits.isdigit() else LAST_SERIES
+        source = kind, min(series, LAST_SERIES), str(dicom.study_date)
+        if dicom.study_date:
+            best[study] = min(source, best.get(study, source))
+    return {study: source[2] for study, source in best.items()}
+
+
+def restore_file(archive, record, file, parts, dates, out):
     """rows.md, Joining. Writes the file, and returns its line of the manifest."""
     site = record.site
     row = archive.open_row(site, OBJECT_ROW, record.object_id)
@@ -332,6 +359,8 @@ def restore_file(archive, record, file, parts, out):
             "file_name": original.file_name, "sha256": original.file_digest.hex(),
             "labels": labels, "stored_labels": stored_labels,
             "withheld": any(consent.facts.withheld for consent in consents)}
+    if original.HasField("dicom"):
+        original.dicom.study_date = dates.get((site, study_id), original.dicom.study_date)
     path = out.joinpath(*decoding.export_path(line, original, study.facts.parent, series_id))
     return line | {"path": write_new(path, line["id"], data).relative_to(out).as_posix()}
 
@@ -348,13 +377,14 @@ def write_new(path, file_id, data):
 
 def restore(archive, out):
     """README.md, steps 5 to 11. Yields a line of the manifest for each current file."""
+    dates = study_dates(archive)
     for record in (fact.record for fact in archive.facts[OBJECT_FACT].values()):
         parts = None
         for file in record.files:
             if file.salt and not file.removed_at_milliseconds:
                 try:
                     parts = parts or list(read_parts(archive, record))
-                    yield restore_file(archive, record, file, parts, out)
+                    yield restore_file(archive, record, file, parts, dates, out)
                 except FAILURES as failure:
                     archive.report(f"not restored: {record.site} {file.file_id.hex()}: {failure!r}")
                     yield {"site": record.site, "id": file.file_id.hex(), "problem": repr(failure)}

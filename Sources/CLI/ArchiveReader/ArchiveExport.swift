@@ -185,6 +185,7 @@ package final class ArchiveExport {
     var written: [FileEntry] = []
     var row = CaseSummary(SeriesEntry())
     var removed: [FileEntry] = []
+    let studies = try walk.studies(of: patient, at: site)
     let lost = try await walk.forEachFile(of: patient, at: site, andRemoved: keptFiles) { file in
       var entry = file.entry
       entry.namesFormerPatient = file.view.namesFormerPatient(by: naming)
@@ -198,7 +199,7 @@ package final class ArchiveExport {
         var central = entry
         // The folder must not carry the id of a patient to whom the study does not belong.
         if entry.namesFormerPatient { central.metadata?.dicom?.patientID = file.patient }
-        row = CaseSummary(SeriesEntry(central: central))
+        row = studies.summary(of: central)
       }
       let name = manifest.path(of: entry, in: row)
       let path = "\(folder)/\(name)"

@@ -1,4 +1,5 @@
 import Base
+import Cases
 import ImagePipeline
 import MasterState
 import Messages
@@ -91,6 +92,18 @@ struct FileWalk {
       try await body(patient)
       last = patient
     }
+  }
+
+  /// Returns the values of a patient's studies, as far as their records open.
+  func studies(of patient: PatientID?, at site: String) throws -> StudiesOfFiles {
+    var studies = StudiesOfFiles()
+    for id in try state.nameTable(of: site).objects(of: patient) {
+      guard let record = try state.reader(for: .owner(site: site)).record(id, withPictures: false),
+        let view = try? CaseView(record, keys: archive.keys), view.visibleFiles > 0
+      else { continue }
+      studies.add(view.summarisedEntry(of: ObjectFile()))
+    }
+    return studies
   }
 
   /// Calls `body` for each file of a patient, series by series. If `body` throws a `DiskError`, the

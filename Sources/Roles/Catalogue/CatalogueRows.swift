@@ -80,19 +80,23 @@ struct SeriesTerms {
   private(set) var labels: [Label] = []
   private var encodedLabels: Set<[UInt8]> = []
   private var labelBytes = 0
+  private let study: StudyValues?
 
   private static let maximumLabelBytes = 64 << 10
 
-  init(_ central: FileEntry, isOwn: Bool) {
-    let metadata = central.metadata ?? FileMetadata()
+  init(_ central: FileEntry, in study: StudyValues?, isOwn: Bool) {
+    self.study = study
+    let metadata = central.inStudy(study).metadata ?? FileMetadata()
     let dicom = metadata.dicom ?? DicomAttributes()
     let stated = [
       isOwn ? dicom.patientName : "", dicom.patientID, metadata.labels[Label.patient] ?? "",
     ]
     let isMisfiled =
       central.correctedAlias != nil && !central.findingPatientIDs.contains(metadata.patient.id)
+    let ownAccession = central.metadata?.dicom?.accession ?? ""
+    let accessions = [dicom.accession] + (ownAccession == dicom.accession ? [] : [ownAccession])
     let identifying =
-      (isMisfiled ? [] : stated) + [dicom.accession]
+      (isMisfiled ? [] : stated) + accessions
       + (central.patient?.aliases.flatMap { [$0.name, $0.id] } ?? [])
     let lines = [
       identifying.joined(separator: "\t"), isOwn ? "" : dicom.patientName, dicom.studyDescription,
@@ -108,7 +112,11 @@ struct SeriesTerms {
   }
 
   mutating func add(_ object: CatalogueObject) {
-    let common = object.common
+    let common = object.common.inStudy(study)
+    // One study can have been made for several orders.
+    if let accession = object.common.metadata?.dicom?.accession, !accession.isEmpty {
+      facets.insert(Facet(.name, accession))
+    }
     collections.insert(common.collection)
     facets.formUnion(Facet.all(of: common))
     facets.formUnion(Facet.attributes(of: common, isOwn: object.isOwn))

@@ -7,7 +7,7 @@ import Words
 enum IndexSchema {
   /// The version of the tables and their contents. Raise it when they change, so that each version
   /// fills its own index.
-  private static let format = 17
+  private static let format = 18
 
   /// Returns a name that differs for indexes that the same records would fill differently.
   static func name(_ coding: Coding, _ lists: WordLists) -> String {
@@ -27,20 +27,22 @@ enum IndexSchema {
     -- ordering is the SeriesOrder. central is the row of the object with the central file.
     -- If no record names that file, its place is in unnamed, and central is the nearest named one.
     -- position is the SeriesPosition, and list_key the ListKey.
+    -- study_values has the StudyValues, and is empty if the files of the study agree.
     CREATE TABLE series (
       number INTEGER PRIMARY KEY, name INTEGER NOT NULL UNIQUE, study INTEGER NOT NULL,
       position INTEGER, central INTEGER, central_file INTEGER, entry BLOB, facets TEXT, words TEXT,
       reports TEXT, counted BLOB, names TEXT, ordering BLOB, unnamed INTEGER, unnamed_file INTEGER,
-      list_key BLOB);
+      list_key BLOB, study_values BLOB NOT NULL);
     CREATE INDEX series_in_lists ON series (list_key);
     CREATE INDEX series_by_study ON series (study);
     -- See CatalogueObject. Objects of a series with the same variant have the same facets and
-    -- labels. slices is the number for each file.
+    -- labels. slices is the number for each file. source_rank and source_values are a StudySource.
     CREATE TABLE objects (
       OBJECT_ROW, id BLOB NOT NULL UNIQUE, series INTEGER NOT NULL, instance INTEGER NOT NULL,
       slices INTEGER NOT NULL, bytes INTEGER NOT NULL, variant INTEGER NOT NULL,
       reports TEXT NOT NULL, own INTEGER NOT NULL, places BLOB NOT NULL, files BLOB NOT NULL,
-      entry BLOB NOT NULL, labels BLOB NOT NULL, stored_at INTEGER NOT NULL);
+      entry BLOB NOT NULL, labels BLOB NOT NULL, stored_at INTEGER NOT NULL,
+      source_rank INTEGER NOT NULL, source_values BLOB NOT NULL);
     CREATE INDEX objects_by_series ON objects (series, instance);
     -- The ids of the files that records name. Another site can claim any id.
     CREATE TABLE named (id BLOB, object INTEGER, PRIMARY KEY (id, object)) NO_ROW;

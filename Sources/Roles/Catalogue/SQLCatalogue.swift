@@ -15,6 +15,7 @@ final class SQLCatalogue {
   let engine: any IndexEngine
   /// The series whose rows are outdated.
   private var changed: Set<Int64> = []
+  private var studies: ChangedStudies
   let reports: StudyReports
   /// The number of times that rows of series were updated.
   private(set) var revision = 0
@@ -25,6 +26,7 @@ final class SQLCatalogue {
 
   init(_ engine: any IndexEngine) {
     self.engine = engine
+    studies = ChangedStudies(engine)
     reports = StudyReports(engine)
   }
 
@@ -48,21 +50,22 @@ final class SQLCatalogue {
     // A record has only the sum of its files' sizes.
     let bytes =
       common.fileBytes * UInt64(layout.visibleCount) / UInt64(max(1, layout.instanceNumbers.count))
+    let source = StudySource(object.common)
     let numbers = [
       series, Int64(layout.instanceNumbers.first ?? 0), Int64(slices), Int64(clamping: bytes),
       variant(of: object), object.isOwn ? 1 : 0,
-      Int64(clamping: object.common.storedAtMilliseconds),
+      Int64(clamping: object.common.storedAtMilliseconds), source.rank,
     ]
     let blobs = [
       object.id.bytes, layout.encodedPlaces, layout.encodedFiles, object.common.encoded(),
-      object.encodedLabels,
+      object.encodedLabels, source.values.encoded(),
     ]
     try engine.run(
       """
       INSERT INTO objects (
-        series, instance, slices, bytes, variant, own, stored_at, id, places, files, entry, labels,
-        reports)
-      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+        series, instance, slices, bytes, variant, own, stored_at, source_rank, id, places, files,
+        entry, labels, source_values, reports)
+      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
       """, numbers.map(DatabaseValue.integer) + blobs.map(DatabaseValue.blob) + [.text(hashes)])
     for ids in Self.lists(of: layout) {
       try engine.run(
@@ -72,6 +75,7 @@ final class SQLCatalogue {
         """, ids + [.blob(object.id.bytes)])
     }
     changed.insert(series)
+    studies.insert(study)
     return UInt32(series)
   }
 
@@ -89,6 +93,7 @@ final class SQLCatalogue {
     ) { (number: $0.integer(0), study: $0.integer(1)) }
     if let known {
       if known.study != study {
+        studies.insert(known.study)
         try engine.run(
           "UPDATE series SET study = ? WHERE name = ?", [.integer(study), .integer(name)])
       }
@@ -99,8 +104,8 @@ final class SQLCatalogue {
     }
     lastSeries += 1
     try engine.run(
-      "INSERT INTO series (number, name, study) VALUES (?, ?, ?)",
-      [.integer(Int64(lastSeries)), .integer(name), .integer(study)])
+      "INSERT INTO series (number, name, study, study_values) VALUES (?, ?, ?, ?)",
+      [.integer(Int64(lastSeries)), .integer(name), .integer(study), .blob([])])
     return Int64(lastSeries)
   }
 
@@ -142,6 +147,7 @@ final class SQLCatalogue {
     }
     try engine.run("DELETE FROM objects WHERE id = ?", [.blob(id.bytes)])
     changed.insert(found.series)
+    try studies.insert(studyOfSeries: found.series)
     try reports.remove(found.reports)
     return UInt32(clamping: found.series)
   }
@@ -152,6 +158,7 @@ final class SQLCatalogue {
   func summariseChanges() throws -> Bool {
     guard !changed.isEmpty else { return false }
     for study in reports.changedStudies { changed.formUnion(try reports.series(sharingIn: study)) }
+    changed.formUnion(try studies.choose())
     // FTS5 starts a new segment whenever a row id falls, so both passes are sorted.
     var old: [Int64] = []
     for number in changed {
@@ -234,8 +241,10 @@ final class SQLCatalogue {
       try engine.run("DELETE FROM series WHERE number = ?", [key])
       return nil
     }
-    let first = centralObject.file(central.number).entry
-    var terms = SeriesTerms(first, isOwn: centralObject.isOwn)
+    let study = try studies.values(ofSeries: number)
+    let stated = centralObject.file(central.number).entry
+    let first = stated.inStudy(study)
+    var terms = SeriesTerms(stated, in: study, isOwn: centralObject.isOwn)
     terms.add(centralObject)
     var variants = Set(rows.filter { $0.row == central.row }.map(\.variant))
     for row in rows where variants.count < Self.maximumVariants {
@@ -243,10 +252,11 @@ final class SQLCatalogue {
         terms.add(other)
       }
     }
-    let entry = SeriesEntry(
+    var entry = SeriesEntry(
       files: UInt64(files.count), bytes: rows.reduce(0) { $0.addingClamped(UInt64($1.bytes)) },
       slices: files.reduce(0) { $0 + UInt64($1.slices) }, labels: terms.labels,
       collections: Array(terms.collections.sorted().prefix(64)))
+    entry.study = study
     let order = SeriesOrder(geometry.order.map { files[$0] })
     let reports = try reports.hashes(ofSeries: number, own: rows.map(\.reports))
     if !reports.isEmpty { terms.facets.insert(Facet(.labelKey, Label.report)) }

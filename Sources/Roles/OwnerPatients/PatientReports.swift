@@ -157,8 +157,8 @@ struct PatientReports {
     if !study.isRead { stated.issuer = record.alias(fitting: stated)?.issuer ?? "" }
     if stated.id.isEmpty { stated.id = dicom.patientID }
     return PatientStudy(
-      studyID: study.study.bytes, date: dicom.studyDate, description: dicom.studyDescription,
-      accession: dicom.accession, modalities: Set(modalities).subtracting([""]).sorted(),
+      studyID: study.study.bytes, date: study.values.date, description: study.values.description,
+      accession: study.values.accession, modalities: Set(modalities).subtracting([""]).sorted(),
       counts: SubjectCounts(
         series: UInt64(Set(visible.map(\.lineage.series)).count),
         files: UInt64(visible.reduce(0) { $0 + ($1.view?.visibleFiles ?? 0) })),

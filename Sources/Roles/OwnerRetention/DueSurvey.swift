@@ -171,7 +171,8 @@ struct DueSurvey {
       parts: views.map {
         .init(
           $0.summary.common?.dicom ?? DicomAttributes(), labels: $0.labels(),
-          namesFormerPatient: $0.namesFormerPatient(by: nil))
+          namesFormerPatient: $0.namesFormerPatient(by: nil),
+          isScan: $0.summary.common?.isScan != false)
       })
     study.otherLabels = views.flatMap { $0.rows.values.flatMap(\.content.labels) }
     study.birthDates = record.confirmed.map(\.birthDate)
@@ -214,7 +215,7 @@ struct DueSurvey {
     let kept = objects.reduce(0) {
       $0 + Int($1.record.fileCount) - $1.record.files.count(where: \.isGone)
     }
-    let date = stated.compactMap { RetentionPeriod.number($0.studyDate) }.max()
+    let date = RetentionPeriod.number(objects.studyValues.date)
     return StudyRetention(
       studyID: lineage.study.bytes, patientID: lineage.patient.bytes,
       date: date.map(RetentionPeriod.text) ?? "",

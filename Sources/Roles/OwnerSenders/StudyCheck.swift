@@ -21,6 +21,8 @@ struct StudyCheck {
 
   private let draft: Draft
   private let request: CompareStudiesRequest
+  /// The values that the scans of a study give it, for the studies whose documents needed them.
+  private let valuesOfScans = Locked<[StudyID: StudyValues]>([:])
 
   private var studies: [ListedStudy] { request.studies }
 
@@ -91,8 +93,10 @@ struct StudyCheck {
       where draft[object.row].facts.removed.count < object.record.fileCount {
         let common = object.common
         if common.dicom == nil || !common.damage.isEmpty { answer.isIntact = false }
-        let values = ListedValues(
-          of: common.dicom ?? DicomAttributes(), listed: study, series: question.series)
+        let values = try await differences(
+          of: common.dicom ?? DicomAttributes(), in: object,
+          hasStudy: question.subject.level == .study
+        ) { ListedValues(of: $0, listed: study, series: question.series) }
         answer.differences |= try await addingPatient(to: values, of: object, study).rawValue
       }
       answers.append(answer)
@@ -134,7 +138,9 @@ struct StudyCheck {
         if own.isRemoved { answer.removedSeries.append(series.seriesUid) }
         for (place, var state) in own.instances.enumerated() {
           if let (copy, dicom) = own.files[place] {
-            let values = ListedValues(of: dicom, listed: study, series: series, at: place)
+            let values = try await differences(of: dicom, in: copy.object, hasStudy: false) {
+              ListedValues(of: $0, listed: study, series: series, at: place)
+            }
             state.differences = try await addingPatient(to: values, of: copy.object, study).rawValue
             if unreadable.contains(copy.file.fileID) { state.intact = false }
             if request.withDigests { state.fileDigest = copy.opened?.metadata.fileDigest ?? [] }
@@ -162,6 +168,29 @@ struct StudyCheck {
     }.map { (at: $0, token: draft.naming.token(.instance, $1)) }
     try await draft.load(absent.map(\.token), .samples, study: id)
     for (at, token) in absent { answer.instances[at].removed = draft.found.match(token).rejected }
+  }
+
+  /// Compares a file. A document or a derived picture has the values of its study where it states
+  /// none. A scan does not, so that a correction which adds a value reaches each scan.
+  ///
+  /// - Parameter hasStudy: whether the draft has all objects of the file's study.
+  private func differences(
+    of dicom: DicomAttributes, in object: FoundObject, hasStudy: Bool,
+    by compare: (DicomAttributes) -> ListedValues
+  ) async throws -> ListedValues {
+    let stated = compare(dicom)
+    if stated.isDisjoint(with: .ofStudy) || object.common.isScan { return stated }
+    let id = object.lineage.study
+    var values = valuesOfScans.withLock { $0[id] }
+    if values == nil {
+      if !hasStudy { try await draft.load([id.bytes], .objects) }
+      let chosen = draft.found.objects(of: .study(id)).filter(\.common.isScan).studyValues
+      valuesOfScans.withLock { $0[id] = chosen }
+      values = chosen
+    }
+    var completed = dicom
+    completed.take(values ?? StudyValues(), onlyMissing: true)
+    return compare(completed)
   }
 
   /// Adds whether another Patient ID is also unknown for the object's patient. Staff may have made

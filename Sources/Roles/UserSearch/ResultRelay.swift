@@ -102,8 +102,9 @@ struct ResultRelay: Sendable {
       let frame = Int(candidate.frame)
       let placeInFile = entry.metadata?.frameGeometry?.order.firstIndex(of: frame) ?? frame
       item.result.series = slice.series
-      if !entry.attributes.isEmpty {
-        item.result.series?.central = FileEntry(attributes: entry.attributes)
+      if !entry.attributes.isEmpty || entry.patient != nil {
+        item.result.series?.central = FileEntry(
+          patient: entry.patient, attributes: entry.attributes)
       }
       item.result.slice = slice.slicesBefore + UInt64(placeInFile) + 1
       return item

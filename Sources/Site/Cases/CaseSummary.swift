@@ -2,12 +2,16 @@ import Base
 import Messages
 import SiteMessages
 
-/// The description of a series for the HTTP API and for exports. Its attributes, such as patient
-/// and date, come from the middle one of the series' files with pictures.
+/// The description of a series for the HTTP API and for exports. It has the values of its study,
+/// such as the date. The others come from the middle one of the series' files with pictures.
 package struct CaseSummary: Sendable {
   package let series: SeriesEntry
 
-  package init(_ series: SeriesEntry) { self.series = series }
+  package init(_ listed: SeriesEntry) {
+    var series = listed
+    series.central = listed.central?.inStudy(listed.study)
+    self.series = series
+  }
 
   package var file: FileEntry { series.central ?? FileEntry() }
   package var metadata: FileMetadata { file.metadata ?? FileMetadata() }

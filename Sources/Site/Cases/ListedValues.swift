@@ -33,6 +33,10 @@ package struct ListedValues: OptionSet, Hashable, Sendable, CustomStringConverti
   package static let belowStudy: ListedValues = [
     .modality, .seriesDescription, .seriesNumber, .bodyPart, .instanceNumber,
   ]
+  /// The values that a study has for all its files.
+  package static let ofStudy: ListedValues = [
+    .date, .time, .accession, .studyDescription, .studyID, .referringPhysician,
+  ]
   /// All values that are compared.
   package static let all = ListedValues(rawValue: 1 << 17 - 1)
 

@@ -92,11 +92,12 @@ package struct Export: Sendable {
   package init(ofSite files: [FileEntry]) {
     purpose = .care
     fileCount = UInt64(files.count)
+    let studies = StudiesOfFiles(files)
     let bySeries = Dictionary(grouping: files, by: \.seriesID.hex)
     for (_, series) in bySeries.sorted(by: { $0.key < $1.key }) {
       let opened = series.filter { $0.metadata != nil }
       let central = opened.first { !$0.namesFormerPatient } ?? opened.first ?? series[0]
-      let row = CaseSummary(SeriesEntry(central: central))
+      let row = studies.summary(of: central)
       described += series.map { (row, $0) }
     }
   }

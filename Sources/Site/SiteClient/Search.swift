@@ -89,11 +89,16 @@ package struct Search {
     for study in uids.compactMap({ studies[$0] }) {
       let totals = DataSet(totalsOf: study, withClasses: wanted.contains(.classesInStudy))
       for series in study where !isFull {
-        guard let central = Instance(series.central) else { continue }
+        let file = CaseSummary(series).file
+        guard let central = Instance(file) else { continue }
         var set = totals.adding(series: series, central)
-        set.name(personOf: series.central ?? FileEntry(), meeting: query.keys)
+        set.name(personOf: file, meeting: query.keys)
+        // A series of another order is also found by its own accession number.
+        if !query.keys.filter({ $0.path == [.accession] }).match(set) {
+          set.set(.accession, series.central?.metadata?.dicom?.accession ?? "")
+        }
         // Each instance has its own values.
-        if query.level < .instance { set.add(derived, of: series) }
+        if query.level < .instance { set.add(derived, of: file) }
         guard query.keys.filter({ set[$0.path[0]] != nil }).match(set) else { continue }
         rows.append(Match(attributes: set, series: series, instance: central))
       }
@@ -249,11 +254,11 @@ extension DataSet {
   }
 
   /// Adds the attributes whose values the catalogue knows.
-  fileprivate mutating func add(_ attributes: [Attribute], of series: SeriesEntry) {
+  fileprivate mutating func add(_ attributes: [Attribute], of file: FileEntry) {
     for attribute in attributes {
-      guard let tag = attribute.tag, let file = series.central,
-        let values = attribute.values(of: file, isOwn: true)
-      else { continue }
+      guard let tag = attribute.tag, let values = attribute.values(of: file, isOwn: true) else {
+        continue
+      }
       set(tag, values.joined(separator: "\\"))
     }
   }

@@ -43,6 +43,13 @@ import Testing
     #expect(end(part(), under: [Self.ct, RetentionRule(name: "all")]) == .never(rule: "all"))
   }
 
+  @Test func aDocumentNeedsNoDateOfItsOwn() {
+    var document = part("")
+    document.isScan = false
+    #expect(end(part(), document) == end(part()))
+    #expect(isInDoubt(end(document)))
+  }
+
   @Test func aMinorIsKeptLongerByAnyEvidence() {
     #expect(end(part(born: "20080506")) == .day(20_360_506, rule: "general"))
     #expect(end(part(age: "050Y")) == .day(20_200_304, rule: "general"))

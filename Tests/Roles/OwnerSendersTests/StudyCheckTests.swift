@@ -57,6 +57,17 @@ import Testing
     #expect(try await compare(merged) == StoredStudy(files: 1, isIntact: true))
   }
 
+  @Test func aDocumentHasTheValuesOfItsStudyButAScanOnlyItsOwn() async throws {
+    try await fixture.store(slice(1))
+    var document = report("No tear.")
+    for tag: DicomTag in [.studyDate, .accession] { document.set(tag, "") }
+    try await fixture.store(document)
+    #expect(try await compare(listed).differences == 0)
+    #expect(try await compare(listed, [90]).instances.map(\.differences) == [0])
+    try await fixture.store(slice(2, shade: 2, [.accession: ""]))
+    #expect(try await compare(listed).differences == ListedValues.accession.rawValue)
+  }
+
   @Test func anInstanceThatANoteHasRejectedBeforeItsArrivalCountsAsRemoved() async throws {
     try await fixture.store(note)
     #expect(try await compare(listed, [1, 3]).instances.map(\.removed) == [true, false])

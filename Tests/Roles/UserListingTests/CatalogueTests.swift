@@ -86,7 +86,7 @@ private let sagittal = "0\\1\\0\\0\\0\\-1"
       (.init(labels: .init(["grade": ""])), ["ID-3", "png"]),
       (.init(labels: .init(["grade": "2", "grade": "4", "diagnosis": "c71.1"])), ["ID-3"]),
       (.init(labels: .init(["diagnosis": "C71"])), []),
-      (.init(ages: .init(least: 54, most: 69)), ["ID-1"]),
+      (.init(ages: .init(least: 54, most: 69)), ["ID-1", "ID-1"]),
       (.init(ages: .init(least: 55, most: 255)), ["ID-2"]),
       (.init(ages: .init()), ["ID-3"]),
       (SeriesFilter(since: 20_240_301, until: 20_250_228).with(.modality, ["CT", ""]), ["ID-1"]),

@@ -95,30 +95,30 @@ def test_a_mosaic_is_compared_by_its_middle_tile(sites):
 def test_a_long_header_in_a_series_can_be_read(sites):
     # The name in a kept attribute prevents pseudonymisation, so no remainder has the header.
     same = patient() | {"PatientName": "Okonkwo^Ada", "ScanOptions": "OKONKWO"}
-    slices = [_slice(picture(), depth, IssuerOfPatientID="WEST", **same) for depth in range(3)]
+    slices = [_slice(picture(), depth, StationName="WEST", **same) for depth in range(3)]
     for one in slices:
         one.private_block(0x0029, "LONG", create=True).add_new(0x20, "OB", b"made up " * 15_000)
     sites.upload(slices)
     client, study = http(*sites.home), same["StudyInstanceUID"]
     assert len(client.get(f"studies/{study}/metadata").raise_for_status().json()) == 3
-    [row] = client.get(f"studies?StudyInstanceUID={study}&includefield=00100021").json()
-    assert row["00100021"]["Value"] == ["WEST"]
+    [row] = client.get(f"studies?StudyInstanceUID={study}&includefield=00081010").json()
+    assert row["00081010"]["Value"] == ["WEST"]
 
 
 def test_an_unreadable_series_costs_only_its_own_attributes(lab):
     sites = Sites(lab, mu="arrival_bytes = 0")
     for day, files in enumerate([1, 2, 1], 20260301):
-        same = patient() | {"StudyDate": str(day), "IssuerOfPatientID": "WEST"}
+        same = patient() | {"StudyDate": str(day), "StationName": "WEST"}
         sites.upload([_slice(picture(), depth, **same) for depth in range(files)])
     # A new token needs the slaves.
     client = http(*sites.home)
     # The cache keeps the first and the last study readable without the slaves.
     for day in (20260301, 20260303):
-        client.get(f"studies?StudyDate={day}&includefield=00100021").raise_for_status()
+        client.get(f"studies?StudyDate={day}&includefield=00081010").raise_for_status()
     for number in (1, 2, 3):
         sites.cluster.dev("down", "--kill", f"scs-{number}")
-    answer = client.get("studies?includefield=00100021").raise_for_status()
-    assert [row["00100021"].get("Value") for row in answer.json()] == [["WEST"], None, ["WEST"]]
+    answer = client.get("studies?includefield=00081010").raise_for_status()
+    assert [row["00081010"].get("Value") for row in answer.json()] == [["WEST"], None, ["WEST"]]
     assert "Unreadable objects: 1." in answer.headers["Warning"]
 
 

@@ -160,6 +160,8 @@ package struct QueryAnswer {
     CaseLine.add(ids: [result.patientID, result.studyID, result.seriesID], to: &line)
     CaseLine.add(metadata, to: &line)
     if let series = result.series {
+      let file = FileEntry(metadata: metadata, patient: series.central?.patient)
+      line["patient"] = .string(file.shownPatient)
       line["slice"] = JSONValue(result.slice)
       line["slices"] = JSONValue(series.slices)
       line["labels"] = .object(labels.json)

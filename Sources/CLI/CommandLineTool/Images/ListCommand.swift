@@ -301,12 +301,9 @@ struct ListCommand: ClusterCommand {
     func shown(_ id: [UInt8]) -> String { fullIDs ? id.hex : id.shortID }
     // Within a day the catalogue has no useful order.
     func order(_ entry: SeriesEntry) -> (Int, String, String, String) {
-      let metadata = entry.central?.metadata ?? FileMetadata()
-      return (
-        -(Int(metadata.dicom?.studyDate.prefix(8) ?? "") ?? 0), metadata.shownPatient,
-        metadata.dicom?.studyUid ?? "",
-        metadata.title()
-      )
+      let row = CaseSummary(entry)
+      let date = Int(row.dicom.studyDate.prefix(8)) ?? 0
+      return (-date, row.file.shownPatient, row.dicom.studyUid, row.metadata.title())
     }
     var table = Table([
       .init("id"), .init("date"), .init("modality"), .init("patient"), .init("series"),
@@ -315,7 +312,7 @@ struct ListCommand: ClusterCommand {
       .init("series UID"), .init("labels", isCut: true),
     ])
     for (_, entry) in series.map({ (order($0), $0) }).sorted(by: { sorts && $0.0 < $1.0 }) {
-      let file = entry.central ?? FileEntry()
+      let file = CaseSummary(entry).file
       let metadata = file.metadata ?? FileMetadata()
       let names = (withUIDs ? metadata.dicom : nil) ?? DicomAttributes()
       table.add([

@@ -78,18 +78,18 @@ struct ListsCommand: ClusterCommand {
   /// Returns the metadata of the list's files by their ids. A failure is only reported, because the
   /// command may have changed the list already.
   private func describeFiles(of list: CaseList, at user: Site, _ output: Output) async
-    -> [FileID: FileMetadata]
+    -> [FileID: FileEntry]
   {
     // A request without ids would list the whole archive.
     guard !list.entries.isEmpty else { return [:] }
     let request = ListSeriesRequest(ids: list.entries.map(\.fileID))
-    var files: [FileID: FileMetadata] = [:]
+    var files: [FileID: FileEntry] = [:]
     do {
       try await user.forEach(in: request) { item in
         guard case .series(let series) = item, let file = series.central,
           let id = FileID(file.fileID)
         else { return }
-        files[id] = file.metadata
+        files[id] = file.inStudy(series.study)
       }
     } catch {
       output.remark(printable("the patients cannot be shown: \(error)"))
@@ -103,12 +103,13 @@ struct ListsCommand: ClusterCommand {
       .init("file id"), .init("patient"), .init("title"), .init("note", isCut: true),
     ])
     for entry in list.entries {
-      let metadata = FileID(entry.fileID).flatMap { files[$0] } ?? FileMetadata()
+      let file = FileID(entry.fileID).flatMap { files[$0] } ?? FileEntry()
       var line = JSONObject("entry", of: entry)
-      line["patient"] = .string(metadata.shownPatient)
+      line["patient"] = .string(file.shownPatient)
       line["view"] = entry.view.map { .object($0.json) } ?? .null
       output.emit(line)
-      table.add([entry.fileID.shortID, CaseLine.patient(metadata), entry.label, entry.note])
+      let patient = CaseLine.patient(file.metadata ?? FileMetadata(), of: file.patient)
+      table.add([entry.fileID.shortID, patient, entry.label, entry.note])
     }
     output.emit(Self.line(of: list))
     output.print(table)

@@ -154,16 +154,27 @@ struct PacsSyncCommand: ClusterCommand {
   private func instances(for request: ComparePacsRequest, _ cluster: ClusterConnection)
     async throws -> Instances
   {
-    var found: Instances = [:]
+    // A file without a date has that of its study. Files of other days take no memory.
+    var studies = StudiesOfFiles()
+    var candidates: [(site: String, study: [UInt8], studyUID: String, uid: String, id: String)] = []
     try await cluster.site(.imageOwner).listFiles { page in
       for image in page {
-        guard let tags = image.metadata?.dicom, let date = CalendarDay(tags.studyDate)?.text,
-          date >= request.since, request.until.isEmpty || date <= request.until
-        else { continue }
-        found[tags.instanceUid] = (
-          ComparedStudy(studyUid: tags.studyUid, date: date), image.fileID.hex
-        )
+        guard let tags = image.metadata?.dicom else { continue }
+        if let date = CalendarDay(tags.studyDate)?.text {
+          guard date >= request.since, request.until.isEmpty || date <= request.until else {
+            continue
+          }
+          studies.add(image)
+        }
+        candidates.append(
+          (image.site, image.studyID, tags.studyUid, tags.instanceUid, image.fileID.hex))
       }
+    }
+    var found: Instances = [:]
+    for file in candidates {
+      let values = studies.values(of: FileEntry(site: file.site, studyID: file.study))
+      guard let date = CalendarDay(values?.date)?.text else { continue }
+      found[file.uid] = (ComparedStudy(studyUid: file.studyUID, date: date), file.id)
     }
     return found
   }

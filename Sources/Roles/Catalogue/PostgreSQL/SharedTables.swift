@@ -101,8 +101,9 @@ package final class SharedTables: Sendable {
       ALTER INDEX series_by_facet ALTER 1 SET STATISTICS 0;
       """
     + [
-      ("series", "entry, facets, words, counted, names, terms, lines"), ("named", "id"),
-      ("objects", "id, places, files, entry, labels"), ("reports", "text"),
+      ("series", "entry, facets, words, counted, names, terms, lines, study_values"),
+      ("named", "id"),
+      ("objects", "id, places, files, entry, labels, source_values"), ("reports", "text"),
       ("records", "id, versions"),
       ("labels", "id, classes"),
     ].map(withoutStatistics).joined()

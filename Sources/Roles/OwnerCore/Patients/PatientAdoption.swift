@@ -10,12 +10,22 @@ import SiteRules
 /// How the files of one stored study name their patient.
 package struct StudyStatement {
   package let study: StudyID
+  package let values: StudyValues
   /// The object that says most about the patient.
   package let witness: FoundObject
   /// The alias. It has its issuer only if `isRead`.
   package var alias: PatientAlias
   var otherIDs: [PatientAlias] = []
   package var isRead = false
+}
+
+extension [FoundObject] {
+  /// The values of the study that has these objects. Removed objects count only if all are removed.
+  package var studyValues: StudyValues {
+    let visible = filter { $0.view?.visibleFiles != 0 }
+    let files = (visible.isEmpty ? self : visible).map { FileEntry(metadata: $0.common) }
+    return StudyValues(chosenFrom: files.map { StudySource($0) })
+  }
 }
 
 extension [StudyStatement] {
@@ -148,10 +158,10 @@ extension PatientRegister {
       let best = objects.indices.max { ranks[$0].lexicographicallyPrecedes(ranks[$1]) }
       let witness = objects[best ?? 0]
       let alias = PatientAlias(id: witness.common.patientIDs.first ?? id, of: witness.common.dicom)
-      return StudyStatement(study: study, witness: witness, alias: alias)
+      return StudyStatement(
+        study: study, values: objects.studyValues, witness: witness, alias: alias)
     }
-    return all.map { (date: $0.witness.common.dicom?.studyDate ?? "", statement: $0) }
-      .sorted { ($1.date, $0.statement.study) < ($0.date, $1.statement.study) }.map(\.statement)
+    return all.sorted { ($1.values.date, $0.study) < ($0.values.date, $1.study) }
   }
 
   /// Adds the issuers and the Other Patient IDs, which no summary has. It stops at the first study

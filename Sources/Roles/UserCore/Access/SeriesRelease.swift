@@ -131,9 +131,11 @@ package struct SeriesRelease: Sendable {
       let own = Self.diagnoses(of: [central] + originals.compactMap { $0?.entry })
       lacksDiagnoses = !own.isSubset(of: Self.diagnoses(of: files))
     } else {
-      files = try await view.files(ofSeries: slice.seriesNumber)
+      let stored = try await view.files(ofSeries: slice.seriesNumber)
+      files = stored.map { $0.inStudy(slice.series.study) }
     }
-    let setup = PictureSetup.values(of: central, labels: central.metadata?.labels ?? [])
+    let setup = PictureSetup.values(
+      of: central.inStudy(slice.series.study), labels: central.metadata?.labels ?? [])
     return .success(
       Series(
         id: central.seriesID, central: central.fileID, patient: patient,

@@ -130,6 +130,7 @@ struct SearchRoutes: Sendable {
       fileID: result.fileID, site: result.site, metadata: result.metadata,
       seriesID: result.seriesID, studyID: result.studyID, patientID: result.patientID)
     series.central?.attributes = result.series?.central?.attributes ?? []
+    series.central?.patient = result.series?.central?.patient
     var json = CaseSummary(series).json(at: context.web, withReport: false)
     json.append(new: "rank", JSONValue(result.rank))
     json.append(new: "likeness", .string(result.likeness.term))

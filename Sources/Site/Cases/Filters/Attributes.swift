@@ -18,6 +18,10 @@ extension Attribute {
     matching: .choice(["F", "M", "O"], StandardValues.sex), mayLeave: true,
     summary: \DicomAttributes.sex)
 
+  package static let institution = Attribute(
+    "institution", title: "Institution", help: "The whole name of the place of the examination.",
+    tag: DicomTag(0x0008, 0x0080, .lo), matching: .words, mayLeave: false)
+
   package static let all: [Attribute] = [
     modality,
     Attribute(
@@ -30,8 +34,6 @@ extension Attribute {
       "referring_physician", title: "Referring physician",
       help: "The family name, alone or with given names.", tag: .referringPhysician,
       matching: .personName, mayLeave: false, summary: \DicomAttributes.referringPhysician),
-    Attribute(
-      "institution", title: "Institution", help: "The whole name of the place of the examination.",
-      tag: DicomTag(0x0008, 0x0080, .lo), matching: .words, mayLeave: false),
+    institution,
   ]
 }

@@ -101,7 +101,8 @@ extension PatientReport {
     var reports: [PatientReport] = []
     var places: [[UInt8]: Int] = [:]
     var studies: Set<[UInt8]> = []
-    for file in series.compactMap(\.central) where studies.insert(file.studyID).inserted {
+    let files = series.compactMap { CaseSummary($0).series.central }
+    for file in files where studies.insert(file.studyID).inserted {
       let place = places[file.patientID] ?? reports.count
       if places.updateValue(place, forKey: file.patientID) == nil {
         reports.append(PatientReport(patientID: file.patientID, record: file.patient))
@@ -174,25 +175,27 @@ extension FileEntry {
     patient?.isNameless == true && metadata?.patientIDs.isEmpty == false
   }
 
-  /// The present alias of the file's person, if the file states another Patient ID, birth date or
-  /// sex. That is so after a merge, a correction, a move or a split.
+  /// The present alias of the file's person, if the file states another Patient ID, name, birth
+  /// date or sex. That is so after an announced change, a merge, a correction, a move or a split.
   package var correctedAlias: PatientAlias? {
     if isSplitOff { return PatientAlias() }
     guard let present = patient?.aliases.first, !present.isUnconfirmed, let metadata else {
       return nil
     }
     let dicom = metadata.dicom ?? DicomAttributes()
-    if present.id == dicom.patientID, present.birthDate == dicom.birthDate, present.sex == dicom.sex
-    {
-      return nil
-    }
-    let births = [present.birthDate, dicom.birthDate].map(Patient.birthDate)
-    let isOtherSex =
-      Set([present.sex, dicom.sex]) == ["F", "M"] && patient?.hasSeveralPeople == false
+    // An empty value that the hospital has announced is deleted, and no gap.
+    let repeatsValues = zip(
+      [present.name, present.birthDate, present.sex],
+      [dicom.patientName, dicom.birthDate, dicom.sex]
+    ).allSatisfy { $0 == $1 || $0.isEmpty && !present.isAnnounced }
+    if repeatsValues, present.id == dicom.patientID { return nil }
     let id = Patient.id(from: present.id)
-    let isStated =
-      id == metadata.patient.id && (births[0] == births[1] || births.contains("")) && !isOtherSex
-    return isStated || id.isEmpty ? nil : present
+    if id.isEmpty { return nil }
+    if id != metadata.patient.id { return present }
+    if patient?.hasSeveralPeople == false { return repeatsValues ? nil : present }
+    // Until staff have decided, another name or sex may be that of another person.
+    let births = [present.birthDate, dicom.birthDate].map(Patient.birthDate)
+    return births[0] == births[1] || births.contains("") ? nil : present
   }
 
   /// The age that the files of the series spell in another way than DICOM does, if they agree.
@@ -209,9 +212,10 @@ extension FileEntry {
     let stated = PatientTraits(PatientAlias(statedIn: metadata ?? FileMetadata()))
     // The file fills the gaps only if it names the same person.
     let isOwn = patient?.aliases.contains { !$0.isUnconfirmed && PatientTraits($0).fits(stated) }
-    if !person.sex.isEmpty || isOwn != true { dicom.sex = person.sex }
+    if !person.sex.isEmpty || person.isAnnounced || isOwn != true { dicom.sex = person.sex }
     let birth = Patient.birthDate(from: person.birthDate)
-    if birth.isEmpty ? isOwn != true : birth != dicom.birthDate {
+    let hasOnlyAge = isOwn == true && dicom.birthDate.isEmpty && !dicom.age.isEmpty
+    if birth.isEmpty ? isOwn != true : birth != dicom.birthDate && !hasOnlyAge {
       dicom.age = age(bornOn: birth, on: dicom.studyDate)
     }
     return dicom

@@ -86,8 +86,7 @@ package struct StudyPage {
   private static func section(_ study: [Series], person: String) -> Markup {
     let rows = study.map(\.row)
     let kinds = study.filter { $0.figure != nil }.map(\.row.plainModality).distinct
-    let titles =
-      rows.map(\.dicom.studyDescription) + [kinds.joined(separator: ", "), "Examination"]
+    let titles = [rows[0].dicom.studyDescription, kinds.joined(separator: ", "), "Examination"]
     let isShifted = rows[0].metadata.pseudonymised
     let date = isShifted ? "" : plainDate(rows[0].dicom.studyDate)
     let whole: [String] = study.flatMap { $0.reports?.texts ?? [] }.distinct

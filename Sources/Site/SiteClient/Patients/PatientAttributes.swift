@@ -8,37 +8,68 @@ extension DataSet {
   /// Lets the attributes of a search result name the study's person, who need not be the one that
   /// its files state (docs/reference/conformance.md#patients).
   ///
-  /// The result has the first alias that meets the keys, so it never contradicts its query.
+  /// The result has the present values. If only a former value meets a key, that attribute has the
+  /// former value, so a result never contradicts its query.
   mutating func name(personOf file: FileEntry, meeting keys: [MatchingKey]) {
-    if file.isSplitOff { self = naming(PatientAlias()) }
+    if file.isSplitOff { name(PatientAlias()) }
     if file.correctedAlias != nil || file.respeltAge != nil {
       set(.age, file.shownDicom?.age ?? "")
     }
-    let aliases = file.patient?.aliases.filter { !$0.isUnconfirmed } ?? []
-    guard let dicom = file.metadata?.dicom, file.patient?.hasSeveralPeople == false,
-      let present = aliases.first, !Patient.id(from: present.id).isEmpty
-    else { return }
-    let stated = PatientTraits(
-      PatientAlias(
-        id: dicom.patientID, birthDate: dicom.birthDate, name: dicom.patientName, sex: dicom.sex))
-    let fitting = aliases.firstIndex { PatientTraits($0).fits(stated) }
-    let personal = keys.filter { Self.personalTags.contains($0.path[0]) }
-    // The catalogue lacks the issuer of the files, so only an alias can meet that key here.
-    let areFilesMet = personal.match(self)
-    if fitting == 0, areFilesMet { return }
-    let met = aliases.first { personal.match(DataSet([.characterSet: "ISO_IR 192"]).naming($0)) }
-    if met == nil, fitting != nil { return }
-    self = naming(met ?? present)
+    let known = file.knownAliases
+    guard let present = known.first else { return }
+    func first(of aliases: [PatientAlias], meeting tags: DicomTag...) -> PatientAlias? {
+      let asked = keys.filter { tags.contains($0.path[0]) && !$0.values.isEmpty }
+      if asked.isEmpty { return aliases.first }
+      return aliases.first { alias in
+        var candidate = DataSet([.characterSet: "ISO_IR 192"])
+        candidate.name(alias)
+        return asked.match(candidate)
+      }
+    }
+    // The catalogue lacks the issuer of the files. If their alias has none, the files are read.
+    func leavesIssuerToFiles(_ alias: PatientAlias) -> Bool {
+      alias.issuer.isEmpty && alias.id == file.metadata?.dicom?.patientID
+    }
+    var shown =
+      first(of: known, meeting: .patientID, .issuer)
+      ?? first(of: known.filter(leavesIssuerToFiles), meeting: .patientID) ?? present
+    let isNamed = keys.contains {
+      [DicomTag.patientID, .patientName].contains($0.path[0]) && !$0.values.isEmpty
+    }
+    shown.name = (first(of: known, meeting: .patientName) ?? present).name
+    shown.birthDate = (first(of: known, meeting: .birthDate) ?? present).birthDate
+    shown.sex = (first(of: isNamed ? known : [], meeting: .sex) ?? present).sex
+    name(shown)
+    if leavesIssuerToFiles(shown) { self[.issuer] = nil }
   }
 
-  private static let personalTags: [DicomTag] = [
-    .patientID, .issuer, .patientName, .birthDate, .sex,
-  ]
-
-  private func naming(_ alias: PatientAlias) -> DataSet {
-    var set = self
+  private mutating func name(_ alias: PatientAlias) {
+    let tags: [DicomTag] = [.patientID, .issuer, .patientName, .birthDate, .sex]
     let texts = [alias.id, alias.issuer, alias.name, alias.birthDate, alias.sex]
-    for (tag, text) in zip(Self.personalTags, texts) { set.set(tag, text) }
-    return set
+    for (tag, text) in zip(tags, texts) { set(tag, text) }
+  }
+}
+
+extension FileEntry {
+  /// The aliases that find the file's person, the present one first, and the file's own spelling
+  /// last. Empty if the person's row does not say who that is.
+  fileprivate var knownAliases: [PatientAlias] {
+    var aliases = patient?.aliases.filter { !$0.isUnconfirmed } ?? []
+    guard let dicom = metadata?.dicom, patient?.hasSeveralPeople == false,
+      let present = aliases.first, !Patient.id(from: present.id).isEmpty
+    else { return [] }
+    var stated = PatientAlias(
+      id: dicom.patientID, birthDate: dicom.birthDate, name: dicom.patientName, sex: dicom.sex)
+    let traits = PatientTraits(stated)
+    guard let fitting = aliases.firstIndex(where: { PatientTraits($0).fits(traits) }) else {
+      return aliases
+    }
+    stated.issuer = aliases[fitting].issuer
+    let values: [WritableKeyPath<PatientAlias, String>] = [\.name, \.birthDate, \.sex]
+    let fillsGaps = fitting == 0 && !present.isAnnounced
+    for value in values where fillsGaps && present[keyPath: value].isEmpty {
+      aliases[0][keyPath: value] = stated[keyPath: value]
+    }
+    return aliases + [stated]
   }
 }

@@ -15,8 +15,14 @@ public struct RetentionPeriod: Equatable, Sendable {
     public var labels: [Label]
     /// Whether staff or a correction have given the files to another person than they name.
     public var namesFormerPatient: Bool
+    /// Whether the files are pictures of the examination. Others need no date of their own.
+    public var isScan: Bool
 
-    public init(_ dicom: DicomAttributes, labels: [Label] = [], namesFormerPatient: Bool = false) {
+    public init(
+      _ dicom: DicomAttributes, labels: [Label] = [], namesFormerPatient: Bool = false,
+      isScan: Bool = true
+    ) {
+      self.isScan = isScan
       self.dicom = dicom
       self.labels = labels
       self.namesFormerPatient = namesFormerPatient
@@ -77,7 +83,8 @@ public struct RetentionPeriod: Equatable, Sendable {
 
   private static func end(of study: Study, under rules: [RetentionRule]) -> End {
     let days = study.parts.compactMap { number($0.dicom.studyDate) }
-    guard let day = days.max(), days.count == study.parts.count else {
+    let hasUndatedScan = study.parts.contains { $0.isScan && number($0.dicom.studyDate) == nil }
+    guard let day = days.max(), !hasUndatedScan else {
       return .inDoubt("its date is unknown")
     }
     guard day >= firstDigitalDay, !resetDays.contains(day) else {
