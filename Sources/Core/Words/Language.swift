@@ -75,9 +75,10 @@ final class Language {
         .compactMap { WordLists.Grammar(rawValue: $0.words.joined(separator: " ")) })
     endings = entries.filter { $0.section == .endings }.flatMap(\.words)
     suspicionsInWords = entries.filter { $0.section == .supposesInAWord }.flatMap(\.words)
-    for entry in entries where ![.grammar, .spellings, .endings].contains(entry.section) {
+    for entry in entries where ![.grammar, .spellings, .endings, .codes].contains(entry.section) {
       let stemmed = entry.words.map(listedStem)
-      vocabulary.formUnion(stemmed)
+      // Words that only accompany a heading prove no language.
+      if entry.section != .inHeadings { vocabulary.formUnion(stemmed) }
       if entry.section == .findings { findings.formUnion(stemmed.suffix(1)) }
       if entry.section == .statesNothing { emptyStems.formUnion(stemmed) }
       if !entry.section.hasNames { phrases[entry.words[0], default: []].append(entry) }

@@ -5,6 +5,20 @@ struct LanguageRecognition {
   private var foreignEndings: [[UInt8]] = []
   /// Words that languages with and without lists have in common.
   private var sharedWords: Set<String> = []
+  /// The position of each language among the readings, by its name and by its codes.
+  private var positions: [String: Int] = [:]
+  /// The letters outside ASCII that each language has.
+  private var letters: [Set<Unicode.Scalar>] = []
+  private var siteLanguage: Int?
+
+  /// The language in which a report is expected, by its position among the readings.
+  enum Expectation: Equatable {
+    case open
+    case ofSite(Int)
+    case stated(Int)
+    /// The record states a language without lists.
+    case unlisted
+  }
 
   /// A report counts as written in a language if the lists know at least one in this many of its
   /// words.
@@ -18,11 +32,18 @@ struct LanguageRecognition {
   private static let harmlessWords: Set = ["a", "an", "of", "in"]
 
   private static let scopes: [Language.Section] = [
-    .excludes, .deniesFollowing, .deniesPreceding, .supposes, .supposesPreceding,
+    .excludes, .deniesFollowing, .deniesPreceding, .deniesAtTheEnd, .supposes, .supposesPreceding,
   ]
 
-  /// - Parameter entries: those of the list `other`.
-  init(_ entries: [WordLists.Entry] = []) {
+  init(_ lists: WordLists) {
+    for (name, entries) in lists.languages where name != WordLists.other {
+      for code in [name] + entries.filter({ $0.section == .codes }).flatMap(\.words) {
+        positions[code] = letters.count
+      }
+      letters.append(lists.letters[name] ?? [])
+    }
+    siteLanguage = lists.siteLanguage.flatMap { positions[$0] }
+    let entries = lists.languages.first { $0.name == WordLists.other }?.entries ?? []
     foreignWords = Set(entries.filter { $0.section == .common }.flatMap(\.words))
     foreignEndings = entries.filter { $0.section == .endings }.flatMap(\.words).map {
       $0.utf8.reversed()
@@ -30,26 +51,92 @@ struct LanguageRecognition {
     sharedWords = Set(entries.filter { $0.section == .shared }.flatMap(\.words))
   }
 
-  /// Returns a text in the language that knows the most of its words.
+  /// - Parameter tag: the language that a record states, such as "de-CH", or an empty string.
+  func expectation(_ tag: String) -> Expectation {
+    let code = String(tag.lowercased().prefix(while: \.isLetter))
+    if let position = positions[code] { return .stated(position) }
+    let isLanguage = (2...3).contains(code.count) && !["und", "mul", "zxx"].contains(code)
+    return isLanguage ? .unlisted : siteLanguage.map(Expectation.ofSite) ?? .open
+  }
+
+  /// Returns a text in the language that knows the most of its words. If that proves no language,
+  /// the expected one counts, unless the text shows another.
   ///
   /// - Parameter readings: the text as each language reads it.
-  func report(_ readings: [Passage]) -> Report {
+  func report(_ readings: [Passage], expecting expected: Expectation = .open) -> Report {
+    let isShort = readings[0].words.count <= Self.shortTextWords
     let scores = readings.map { $0.meanings.count(where: \.isKnown) }
     let most = scores.max() ?? 0
     var equals = scores.indices.filter { scores[$0] == most }
     // In "pneumothorax non visible", only French sees the denial.
-    if equals.count > 1, readings[0].words.count <= Self.shortTextWords {
+    if equals.count > 1, isShort {
       let affirmed = equals.map { Self.affirmedWords(in: readings[$0]) }
       equals = zip(equals, affirmed).filter { $1 == affirmed.min() }.map(\.0)
     }
-    let passage = readings[equals[0]]
     // The language of a site's list may be one of the others.
-    let isBuiltIn = equals[0] < WordLists.builtIn.languages.count - 1
-    let isListed = isWritten(in: passage, known: most, isBuiltIn: isBuiltIn)
+    func isBuiltIn(_ language: Int) -> Bool { language < WordLists.builtIn.languages.count - 1 }
+    var language = equals.first { expected == .stated($0) } ?? equals[0]
+    var isListed = isWritten(in: readings[language], known: most, isBuiltIn: isBuiltIn(language))
+    switch expected {
+    case .stated(let own), .ofSite(let own):
+      guard !isListed, isShort || expected == .stated(own),
+        !showsAnother(than: own, readings, isBuiltIn: isBuiltIn(own))
+      else { break }
+      language = own
+      isListed = true
+    // Senders state their default, so only a text that is too short to prove otherwise follows it.
+    case .unlisted: isListed = isListed && !isShort
+    case .open: break
+    }
+    let passage = readings[language]
     return Report(
-      passage: passage, isListed: isListed, isBuiltIn: isBuiltIn,
+      passage: passage, isListed: isListed, isBuiltIn: isBuiltIn(language),
       sentences: isListed ? Sentences(passage: passage).stating() : [],
-      loneWords: isListed ? [] : loneWords(in: passage, readings))
+      loneWords: isListed || expected == .unlisted ? [] : loneWords(in: passage, readings))
+  }
+
+  /// Whether a text has a sign of another language than this one.
+  private func showsAnother(than own: Int, _ readings: [Passage], isBuiltIn: Bool) -> Bool {
+    let passage = readings[own]
+    let words = passage.words.indices.filter { !passage.words[$0].hasDigit }
+    let scores = readings.map { reading in
+      words.count {
+        passage.words[$0].range.count > 2
+          && (reading.meanings[$0].isKnown || reading.meanings[$0].isTechnical)
+      }
+    }
+    if words.isEmpty || scores.max() ?? 0 > (scores[own] == 0 ? 0 : scores[own] + 1) { return true }
+    return words.contains { at in
+      guard !passage.meanings[at].isKnown else { return false }
+      let word = passage.words[at]
+      let strange = passage.text(of: at..<at + 1).lowercased().unicodeScalars.filter {
+        !$0.isASCII && !letters[own].contains($0)
+      }
+      // "Sjögren syndrome".
+      let isName =
+        scores[own] > 0 && passage.isCapitalised(at) && strange.allSatisfy { $0.value < 0x100 }
+      let isParticle = readings.contains {
+        $0.meanings[at].isIn(.fillers) && word.range.count > 1 && !passage.isCapitalised(at)
+          || $0.phrase(at: at, before: $0.words.count, in: Self.scopes) != nil
+      }
+      return !strange.isEmpty && !isName || isParticle || isBuiltIn && isForeign(word.text)
+        || standsAsDenial(at, in: passage)
+    }
+  }
+
+  /// Whether an unknown word ends the statement about a finding, as a denial does in many
+  /// languages: "Pneumothorax vyloucen".
+  private func standsAsDenial(_ at: Int, in passage: Passage) -> Bool {
+    let isLast = at + 1 == passage.words.count || !passage.gaps[at + 1].isSubset(of: .space)
+    let written = passage.text(of: at..<at + 1)
+    let isName = passage.isCapitalised(at) && !passage.gaps[at].contains(.colon)
+    guard isLast, !isName, written.contains(where: \.isLowercase),
+      Self.mayDeny(passage.words[at], passage.meanings[at])
+    else { return false }
+    return (0..<at).suffix(2).reversed()
+      .prefix { passage.gaps[$0 + 1].isSubset(of: [.space, .colon]) }
+      .prefix { passage.meanings[$0].isFinding || !passage.meanings[$0].isKnown }
+      .contains { passage.meanings[$0].isFinding }
   }
 
   /// Returns the affirmed places of the only word of a text that could be an unknown denial.
@@ -108,6 +195,7 @@ struct LanguageRecognition {
   /// Counts the affirmed findings. An unknown word may be one.
   private static func affirmedWords(in passage: Passage) -> Int {
     Clause.all(in: passage.words.indices, of: passage).flatMap(\.affirmed)
+      .filter { passage.answers[$0] == nil }
       .count { passage.meanings[$0].isFinding || !passage.meanings[$0].isKnown }
   }
 

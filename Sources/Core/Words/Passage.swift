@@ -19,22 +19,38 @@ struct Passage {
     static let doubt = Gap(rawValue: 1024)
     /// The sign "(-)", which denies the word before it.
     static let minus = Gap(rawValue: 2048)
+    /// What parts the cells of a row: a bar, a tab, several blanks or a line of dots.
+    static let cell = Gap(rawValue: 4096)
+    /// A dash between blanks, or an equals sign.
+    static let dash = Gap(rawValue: 8192)
+    /// A field's answer that is only a dash.
+    static let emptyAnswer = Gap(rawValue: 16384)
   }
 
   let bytes: [UInt8]
   let words: [Word]
   /// The punctuation before each word, and after the last one.
-  let gaps: [Gap]
+  var gaps: [Gap]
   /// The meaning of each word.
   var meanings: [Language.Meaning] = []
   var grammar: Set<WordLists.Grammar> = []
+  /// The verdicts of the words in fields that are answered, but not affirmed, by their positions.
+  var answers: [Int: Verdict] = [:]
+  /// The roles of the record's sections, by the positions of their first words.
+  private(set) var roles: [Int: SectionRole?] = [:]
 
-  init(_ text: String) {
+  init(_ text: String, sections: [SectionedReport.Section] = []) {
     let bytes = Array(text.utf8)
     self.bytes = bytes
     words = Word.all(in: text)
     gaps = zip([0] + words.map(\.range.upperBound), words.map(\.range.lowerBound) + [bytes.count])
-      .map { Gap(between: bytes[$0..<$1]) }
+      .map { Gap(between: bytes[$0..<$1], isLast: $1 == bytes.count) }
+    var at = 0
+    for section in sections {
+      while at < words.count, words[at].range.lowerBound < section.start { at += 1 }
+      roles.updateValue(section.role, forKey: at)
+      if at > 0 { gaps[at] = gaps[at].subtracting(.colon).union([.stop, .line, .paragraph]) }
+    }
   }
 
   /// Reads "non-small" and "nicht dislozierte" as one word each, so that the prefix denies no other
@@ -123,7 +139,7 @@ struct Passage {
 }
 
 extension Passage.Gap {
-  fileprivate init(between bytes: ArraySlice<UInt8>) {
+  fileprivate init(between bytes: ArraySlice<UInt8>, isLast: Bool) {
     self = bytes.count == 1 && bytes.first == 0x20 ? .space : []
     guard isEmpty else { return }
     let text = String(decoding: bytes, as: UTF8.self)
@@ -146,5 +162,20 @@ extension Passage.Gap {
       default: break
       }
     }
+    formUnion(Self.separator(in: text.prefix { !$0.isNewline }, isLast: contains(.line) || isLast))
+  }
+
+  /// Returns what the signs in the rest of a word's line say about the cells of that line.
+  private static func separator(in signs: Substring, isLast: Bool) -> Passage.Gap {
+    let marks = signs.filter { !$0.isWhitespace }
+    let isCell = signs.contains { "|\t│".contains($0) } || signs.contains("  ")
+    let dashes = marks.filter { !":|│".contains($0) }
+    if isLast {
+      let isDash = ["-", "–", "—", "−", "(-)", "∅"].contains(dashes)
+      return isDash && (isCell || marks.first == ":") ? .emptyAnswer : []
+    }
+    if marks.count > 3, marks.allSatisfy({ $0 == "." || $0 == "_" }) { return .cell }
+    if isCell, !marks.contains(where: { ".,;!".contains($0) }) { return .cell }
+    return marks == "=" || ["-", "–", "—"].contains(marks) && signs.count > 2 ? .dash : []
   }
 }

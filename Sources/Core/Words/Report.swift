@@ -8,6 +8,8 @@ struct Report {
   var sentences: [Sentences.Piece] = []
   /// The clauses that affirm the only unknown word of a text without a language, as in "Takotsubo".
   var loneWords: [LoneWord] = []
+  /// Whether the text has a history or a technique, and nothing else. It then proves no absence.
+  var statesNothing = false
 
   /// An unknown word that could deny its neighbours, but that none of them denies.
   struct LoneWord {

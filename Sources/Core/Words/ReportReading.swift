@@ -51,7 +51,7 @@ public struct ReportReading: Sendable {
 
   init(_ parts: [Report], isWhole: Bool) {
     hasUnlistedPart = parts.contains { !$0.isListed && $0.loneWords.isEmpty }
-    isUnderstood = isWhole && parts.allSatisfy(\.isListed)
+    isUnderstood = isWhole && parts.allSatisfy { $0.isListed && !$0.statesNothing }
     for report in parts {
       quotations[0] += report.loneWords.map {
         Quotation(text: report.passage.text(of: $0.clause.range), terms: report.terms(of: $0))

@@ -30,8 +30,10 @@ public enum SectionRole: String, Sendable, CaseIterable {
 
   /// Returns the role of a heading or of an observation's name in any built-in language, such as
   /// "Reason for study" or "Beurteilung". Returns nil for other names, such as "Pneumothorax".
-  public init?(heading: String) {
-    let words = Word.all(in: heading).filter { !$0.hasDigit }.map(\.text)
+  public init?(heading: String) { self.init(Word.all(in: heading)[...]) }
+
+  init?(_ heading: ArraySlice<Word>) {
+    let words = heading.filter { !$0.hasDigit }.map(\.text)
     guard words.count <= Self.headingWords else { return nil }
     var roles: [SectionRole] = []
     var rest = words[...]

@@ -35,7 +35,11 @@ struct Sentences {
     let sentences = all()
     let starts = Set(sentences.map(\.lowerBound))
     var listed = DeniedLists(passage: passage, sentenceStarts: starts).verdicts()
-    return aboutFindings(sentences).flatMap { sentence in
+    listed.merge(passage.answers) { $1 }
+    return Outline(passage: passage).stating(sentences).flatMap { sentence, isDoubtful in
+      if isDoubtful {
+        for at in sentence where listed[at] == nil { listed[at] = .suspected }
+      }
       if passage.gaps[sentence.upperBound].contains(.question) {
         let asked = sentence.last { passage.gaps[$0].contains(.comma) } ?? sentence.lowerBound
         for at in asked..<sentence.upperBound { listed[at] = .suspected }
@@ -47,59 +51,12 @@ struct Sentences {
     }
   }
 
-  private func aboutFindings(_ sentences: [Range<Int>]) -> [Range<Int>] {
-    let firstFindings = sentences.first { [.headings, .conclusions].contains(heading(at: $0.lowerBound)?.section) }
-    var skipped: Language.Section?
-    return sentences.compactMap { sentence in
-      var rest = sentence
-      if let (section, end) = heading(at: sentence.lowerBound) {
-        skipped = [.headings, .conclusions].contains(section) ? nil : section
-        rest = min(end, sentence.upperBound)..<sentence.upperBound
-      } else if passage.field(of: sentence) != nil {
-        skipped = nil
-      }
-      if rest.isEmpty { return nil }
-      guard let section = skipped else {
-        let next = sentence.upperBound
-        guard passage.gaps[next].contains(.question), next < count else { return rest }
-        // A question is a suspicion if it stands among the findings, and gets no answer.
-        let isAnswered = passage.meanings[next].isIn(.deniesAtTheEnd)
-        return firstFindings?.lowerBound ?? count < next && !isAnswered ? rest : nil
-      }
-      // Findings may follow without a heading, and must not be lost.
-      let continues =
-        section == .questions && sentence.lowerBound < firstFindings?.lowerBound ?? 0
-        && !passage.gaps[sentence.upperBound].contains(.line)
-      if !continues { skipped = nil }
-      return nil
-    }
-  }
-
-  /// Returns the section and the end of the heading that begins at a word, if there is one. A
-  /// heading has a colon, a line of its own, or capitals before other words.
-  private func heading(at start: Int) -> (section: Language.Section, end: Int)? {
-    guard let found = passage.phrase(at: start, before: count, in: Self.headings) else {
-      return nil
-    }
-    // "Differential diagnosis:" begins no section.
-    if start > 0, passage.phrase(at: start - 1, before: count, in: [.supposes])?.end == found.end {
-      return nil
-    }
-    let after = passage.gaps[found.end]
-    if after.contains(.colon) { return found }
-    if after.contains(.line), start == 0 || passage.gaps[start].contains(.line) { return found }
-    let following = passage.text(of: start..<min(count, found.end + 4))
-    let hasCapitals = !passage.text(of: start..<found.end).contains(where: \.isLowercase)
-    return hasCapitals && following.contains(where: \.isLowercase) ? found : nil
-  }
-
-  private static let headings: [Language.Section] = [.headings, .conclusions, .questions, .asides]
-
   private func endsSentence(before at: Int, lineStart: Int, start: Int) -> Bool {
     let gap = passage.gaps[at]
     let last = passage.meanings[at - 1]
     if !gap.isDisjoint(with: [.stop, .paragraph]) { return true }
-    if heading(at: at) != nil, at >= heading(at: start)?.end ?? 0 { return true }
+    let outline = Outline(passage: passage)
+    if outline.heading(at: at) != nil, at >= outline.heading(at: start)?.end ?? 0 { return true }
     if gap.contains(.period), !passage.isJoined(at), !endsAbbreviation(at - 1) { return true }
     guard gap.contains(.line), gap.isDisjoint(with: [.comma, .colon]) else { return false }
     if passage.gaps[at + 1].contains(.colon) || passage.gaps[at - 1].contains(.colon) {

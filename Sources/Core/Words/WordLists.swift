@@ -17,7 +17,7 @@ public struct WordLists: Sendable {
     case findings, common, synonyms, includes
     case supposesPreceding, alternatives, recalls, presupposes, slight, normal, endings, shared
     case followsItsNoun, statesNothing, opensThePast, supposesInAWord, with, conclusions
-    case inHeadings
+    case inHeadings, codes, answersYes, answersNo, answersNeither, presence
 
     /// The name of the section as a file writes it, such as "denies following".
     var title: String {
@@ -45,6 +45,11 @@ public struct WordLists: Sendable {
   private(set) var languages: [(name: String, entries: [Entry])] = []
   /// A SHA-256 over the texts of all word lists, which changes whenever a list changes.
   public private(set) var digest: [UInt8] = []
+
+  /// The letters outside ASCII that the lists of each language have, in lower case.
+  private(set) var letters: [String: Set<Unicode.Scalar>] = [:]
+  /// The language of a short report that shows no other one, or nil if the site has none.
+  private(set) var siteLanguage: String?
 
   public var languageNames: [String] { languages.map(\.name).filter { $0 != Self.other } }
 
@@ -76,6 +81,21 @@ public struct WordLists: Sendable {
     }
   }
 
+  /// Returns these lists for a site that writes its reports in one of their languages.
+  ///
+  /// - Parameter language: its English name, or "none".
+  public func forSite(writing language: String) throws(Malformed) -> WordLists {
+    guard language == "none" || languageNames.contains(language) else {
+      throw Malformed(
+        description: "the language '\(language)' has no word lists; write none, or one of "
+          + languageNames.joined(separator: ", "))
+    }
+    var lists = self
+    lists.siteLanguage = language == "none" ? nil : language
+    lists.digest = sha256(digest + language.utf8)
+    return lists
+  }
+
   /// Parses the text of a word list, and adds its language or extends a known one.
   ///
   /// - Parameter name: the name of the file, for error messages.
@@ -103,6 +123,10 @@ public struct WordLists: Sendable {
         throw malformed("at most \(Self.maximumLanguages) languages can have lists")
       }
       guard let section, let language else { throw malformed("a list begins with [language]") }
+      if line.utf8.contains(where: { $0 >= 0x80 }) {
+        letters[languages[language].name, default: []].formUnion(
+          line.lowercased().unicodeScalars.filter { !$0.isASCII })
+      }
       let sides = line.split(separator: "=", omittingEmptySubsequences: false)
       guard sides.count == (section.hasNames ? 2 : 1), !Self.words(sides[0]).isEmpty else {
         throw malformed(section.hasNames ? "write NAME = WORDS, WORDS" : "write WORDS, WORDS")

@@ -19,9 +19,9 @@ public final class WordReader {
   private let recognition: LanguageRecognition
   /// A cache of the meaning of each word in each language. Stemming takes longer than all else.
   private var meanings: [String: [Language.Meaning]] = [:]
-  private var recentReports: [String: (terms: SearchTerms, isListed: Bool)] = [:]
+  private var recentReports: [SectionedReport: (terms: SearchTerms, isListed: Bool)] = [:]
   private var recentDescriptions: [[String]: [String]] = [:]
-  private var recentEvidence: [String: ReportReading] = [:]
+  private var recentEvidence: [SectionedReport: ReportReading] = [:]
 
   /// The end of a report of which a part is missing.
   public static let cutMark = "[…]"
@@ -33,8 +33,7 @@ public final class WordReader {
 
   public init(_ lists: WordLists) {
     self.lists = lists
-    let other = lists.languages.first { $0.name == WordLists.other }
-    recognition = LanguageRecognition(other?.entries ?? [])
+    recognition = LanguageRecognition(lists)
   }
 
   private static func arrange(_ lists: WordLists) -> [Language] {
@@ -69,7 +68,8 @@ public final class WordReader {
   ///     indexes its reports separately.
   ///   - names: the patient's name and id, and the accession number.
   public func terms(
-    descriptions: [String], reports: [String], hasReport: Bool = false, names: String = ""
+    descriptions: [String], reports: [any ReadableReport], hasReport: Bool = false,
+    names: String = ""
   ) -> SearchTerms {
     var terms = SearchTerms()
     if !names.isEmpty {
@@ -79,12 +79,12 @@ public final class WordReader {
     }
     if recentReports.count + recentDescriptions.count > Self.maximumRecent { forgetTexts() }
     var isUnderstood = !reports.isEmpty
-    for text in reports {
+    for text in reports.map(\.sectioned) {
       let own = recentReports[text] ?? self.terms(ofReport: text)
       recentReports[text] = own
       terms.runs += own.terms.runs
       terms.clauses += own.terms.clauses
-      if !own.isListed || text.hasSuffix(Self.cutMark) { isUnderstood = false }
+      if !own.isListed || text.isPartial { isUnderstood = false }
     }
     terms.runs += runs(of: descriptions, hasReport: hasReport || !reports.isEmpty)
     if let fitting = Self.fitted(terms) { return fitting }
@@ -92,7 +92,7 @@ public final class WordReader {
     return terms
   }
 
-  private func terms(ofReport text: String) -> (terms: SearchTerms, isListed: Bool) {
+  private func terms(ofReport text: SectionedReport) -> (terms: SearchTerms, isListed: Bool) {
     let parts = parts(of: text)
     var terms = SearchTerms()
     for report in parts {
@@ -103,7 +103,7 @@ public final class WordReader {
         terms.clauses += report.lines(of: clause.words(downTo: .suspected) ?? [], as: .suspected)
       }
     }
-    return (terms, parts.allSatisfy(\.isListed))
+    return (terms, parts.allSatisfy { $0.isListed && !$0.statesNothing })
   }
 
   /// Returns the lines that stay within the limit of different terms, or nil if all do. No natural
@@ -128,11 +128,12 @@ public final class WordReader {
   ///
   /// - Parameter descriptions: the description of the examination, then the values of labels. They
   ///   are never quoted, but may supply some of the words that a passage needs to match.
-  public func evidence(for query: WordQuery, descriptions: [String], reports: [String]) -> Evidence
-  {
+  public func evidence(
+    for query: WordQuery, descriptions: [String], reports: [any ReadableReport]
+  ) -> Evidence {
     // A quotation stands in one sentence, whatever the clauses and the descriptions say.
     let described = query.dependsOnDenials ? runs(of: descriptions, hasReport: true) : []
-    let parts = reports.map { text in
+    let parts = reports.map(\.sectioned).map { text in
       let read = recentEvidence[text] ?? self.reading(of: [text])
       recentEvidence[text] = read
       return read
@@ -153,16 +154,36 @@ public final class WordReader {
   }
 
   /// Reads the reports of a series once, so that many findings can be looked up in them.
-  public func reading(of reports: [String]) -> ReportReading {
-    let isWhole = !reports.isEmpty && !reports.contains { $0.hasSuffix(Self.cutMark) }
-    return ReportReading(reports.flatMap(parts), isWhole: isWhole)
+  public func reading(of reports: [any ReadableReport]) -> ReportReading {
+    let texts = reports.map(\.sectioned)
+    let isWhole = !texts.isEmpty && !texts.contains(where: \.isPartial)
+    return ReportReading(texts.flatMap(parts), isWhole: isWhole)
   }
 
   /// Returns what reports affirm, except that something is normal, for the search by meaning.
-  public func affirmations(in reports: [String]) -> [Affirmation] {
-    reports.flatMap(parts).flatMap { report in
+  public func affirmations(in reports: [any ReadableReport]) -> [Affirmation] {
+    reports.map(\.sectioned).flatMap(parts).flatMap { report in
       report.clauses.compactMap { Affirmation($0, in: report.passage) }
     }
+  }
+
+  /// Returns the sections of a report: those of its record, and where that states no role, those
+  /// that its headings begin.
+  public func sections(of report: SectionedReport) -> [SectionedReport.Section] {
+    let passage = parts(of: report)[0].passage
+    var stated: SectionRole?
+    let found = Sentences(passage: passage).all().compactMap {
+      sentence -> SectionedReport.Section? in
+      let start = sentence.lowerBound
+      if let role = passage.roles[start] { stated = role }
+      let heading = stated == nil ? Outline(passage: passage).heading(at: start) : nil
+      return heading.map {
+        SectionedReport.Section(role: $0.role, start: passage.words[start].range.lowerBound)
+      }
+    }
+    let starts = Set(found.map(\.start))
+    return (report.sections.filter { !starts.contains($0.start) } + found)
+      .sorted { $0.start < $1.start }
   }
 
   /// Returns the sides of the body that a text names in any language.
@@ -181,8 +202,8 @@ public final class WordReader {
   }
 
   /// Returns the text as each language reads it.
-  func readings(of text: String) -> [Passage] {
-    var passage = Passage(text)
+  func readings(of text: String, sections: [SectionedReport.Section] = []) -> [Passage] {
+    var passage = Passage(text, sections: sections)
     if meanings.count > Self.maximumMeanings { meanings = [:] }
     let all = passage.words.map { word in
       if let known = meanings[word.text] { return known }
@@ -198,17 +219,25 @@ public final class WordReader {
     }
   }
 
+  /// Returns a report as each language reads it, with the answers of its fields.
+  private func readings(ofReport report: SectionedReport) -> [Passage] {
+    readings(of: report.text, sections: report.sections).map { Answers($0).passage }
+  }
+
   /// Returns the report, and separately each of its sentences that seems to be in another language.
-  private func parts(of text: String) -> [Report] {
-    let readings = readings(of: text)
-    var whole = recognition.report(readings)
+  private func parts(of text: SectionedReport) -> [Report] {
+    let readings = readings(ofReport: text)
+    var whole = recognition.report(readings, expecting: recognition.expectation(text.language))
     let others = whole.sentences.filter { $0.verdict == nil }.map(\.range).filter {
       recognition.isForeign($0, in: whole, readings)
     }
+    whole.statesNothing = whole.isListed && whole.sentences.isEmpty
     let starts = Set(others.map(\.lowerBound))
     whole.sentences.removeAll { starts.contains($0.range.lowerBound) }
     return [whole]
-      + others.map { recognition.report(self.readings(of: whole.passage.text(of: $0))) }
+      + others.map {
+        recognition.report(self.readings(ofReport: SectionedReport(whole.passage.text(of: $0))))
+      }
   }
 
   /// Returns the runs of terms of the descriptions. If there is a report, findings in the first

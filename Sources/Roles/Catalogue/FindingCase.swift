@@ -5,6 +5,7 @@ import SQLite
 import Similarity
 import SiteMessages
 import SiteRules
+import Words
 
 /// A series as the head of findings sees it: its kind, its labels, and which reports it has
 /// (docs/design/search.md#learning-from-reports).
@@ -117,7 +118,7 @@ extension CatalogueIndex {
   }
 
   /// Returns the texts for each of these ``FindingCase/reports``.
-  package func reportTexts(_ names: [String]) throws -> [[String]] {
+  package func reportTexts(_ names: [String]) throws -> [[SectionedReport]] {
     try names.map(committed().reports.texts)
   }
 

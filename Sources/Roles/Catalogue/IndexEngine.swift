@@ -54,7 +54,7 @@ struct SeriesTexts {
   /// A name that is equal for the series of a study that have the same reports, or empty without a
   /// report.
   var reportsName = ""
-  var reports: () throws -> [String] = { [] }
+  var reports: () throws -> [SectionedReport] = { [] }
 }
 
 /// Returns the pictures that a search must compare.

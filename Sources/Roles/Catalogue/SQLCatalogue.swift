@@ -435,7 +435,7 @@ final class SQLCatalogue {
       entry.clauseVerdicts = evidence.statements.map(\.verdict.rawValue)
       entry.searchedLiterally = evidence.isLiteral
     }
-    let text = StudyReports.shown(reports)
+    let text = StudyReports.shown(reports.map(\.text))
     if !text.isEmpty { entry.labels.append(Label(key: Label.report, value: text, level: .study)) }
     return (entry, found.central, found.unnamed)
   }

@@ -9,6 +9,8 @@ import Words
 /// The table `reports`. Each object of a study may carry the same report. It is stored once, and
 /// belongs to all series of the study as long as one object has it.
 final class StudyReports {
+  typealias Stored = (text: String, edition: ReportEdition?, isOfPatient: Bool)
+
   private struct Row {
     let hash: Int64
     /// The hash of the SOP Instance UID of a structured report or a PDF, and else 0.
@@ -45,7 +47,9 @@ final class StudyReports {
       let whole = longTexts[label.textKey]
       let edition = label.edition ?? ReportEdition()
       let name = whole == nil ? label.value : label.textKey.hex
-      let hash = engine.hash(["\(study)", name, edition.id] + edition.replaces)
+      let record = label.edition?.encoded() ?? []
+      let isOfPatient = label.level == .patient
+      let hash = engine.hash(["\(study)", name, record.hex, "\(isOfPatient)"])
       if hashes.contains(hash) { continue }
       hashes.append(hash)
       let isKnown = try engine.first("SELECT 1 FROM reports WHERE hash = ?", [.integer(hash)]) {
@@ -55,10 +59,11 @@ final class StudyReports {
         let text = whole ?? label.value + (label.mayBeCut ? " " + WordReader.cutMark : "")
         let instance = label.isTextOfFile && !edition.id.isEmpty ? engine.hash([edition.id]) : 0
         let date = Int64((edition.date + "00000000000000").prefix(14)) ?? 0
+        let replaced = Self.list(edition.replaces.map { engine.hash([$0]) })
         try engine.run(
-          "INSERT INTO reports VALUES (?, ?, 0, ?, ?, ?, ?)",
-          [hash, study, date, instance].map(DatabaseValue.integer)
-            + [.text(Self.list(edition.replaces.map { engine.hash([$0]) })), .text(text)])
+          "INSERT INTO reports VALUES (?, ?, 0, ?, ?, ?, ?, ?, ?)",
+          [hash, study, date, instance, isOfPatient ? 1 : 0].map(DatabaseValue.integer)
+            + [.text(replaced), .text(text), .blob(record)])
       }
       try count(hash, by: 1)
     }
@@ -115,21 +120,31 @@ final class StudyReports {
     return Self.list(found.suffix(Self.maximumReports) + (isWhole ? [] : [Self.omitted]))
   }
 
-  /// Returns the different texts of these reports.
-  func texts(_ hashes: String) throws -> [String] {
-    var seen: Set<String> = []
-    return try Self.numbers(hashes).compactMap { hash in
-      if hash == Self.omitted { return WordReader.cutMark }
-      return try engine.first("SELECT text FROM reports WHERE hash = ?", [.integer(hash)]) {
-        $0.text(0)
-      }
-    }.filter { seen.insert($0).inserted }
+  /// Returns these reports as they are stored.
+  func stored(_ hashes: String) throws -> [Stored] {
+    try Self.numbers(hashes).compactMap { hash -> Stored? in
+      if hash == Self.omitted { return (WordReader.cutMark, nil, false) }
+      let found = try engine.first(
+        "SELECT text, edition, of_patient FROM reports WHERE hash = ?", [.integer(hash)]
+      ) { (text: $0.text(0), edition: $0.blob(1), isOfPatient: $0.integer(2) != 0) }
+      guard let found else { return nil }
+      let edition = found.edition.isEmpty ? nil : try ReportEdition(decoding: found.edition)
+      return (found.text, edition, found.isOfPatient)
+    }
+  }
+
+  /// Returns the different ones of these reports, as the search reads them.
+  func texts(_ hashes: String) throws -> [SectionedReport] {
+    var seen: Set<SectionedReport> = []
+    return try stored(hashes).map { SectionedReport(text: $0.text, edition: $0.edition) }
+      .filter { seen.insert($0).inserted }
   }
 
   /// Joins reports for the entry of a series. A line stands for each one that does not fit.
   static func shown(_ texts: [String]) -> String {
     var room = maximumShownBytes
-    return texts.map { text in
+    var seen: Set<String> = []
+    return texts.filter { seen.insert($0).inserted }.map { text in
       let size = text.utf8.count
       guard size <= room else { return "[a further report of \(size) bytes is not shown]" }
       room -= size

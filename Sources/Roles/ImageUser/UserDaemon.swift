@@ -31,6 +31,7 @@ extension NodeDaemon {
       try file.has("pooled_heads") ? paths("pooled_heads", file.strings("pooled_heads")) : []
     let listPaths =
       try file.has("word_lists") ? paths("word_lists", file.strings("word_lists")) : []
+    let language = try file.optionalString("language") ?? "english"
     let limits = try ImageUserLimits(file)
     let summaryLabels = Set(try file.has("summary_labels") ? file.strings("summary_labels") : [])
     let pageURL = try file.optionalOrigin("page_url")
@@ -48,7 +49,7 @@ extension NodeDaemon {
         modelPath: modelPath, encoderPath: encoderPath, furtherPaths: furtherPaths,
         headPaths: headPaths)
       try ReaderPool.check()
-      let lists = try WordLists.reading(listPaths)
+      let lists = try WordLists.reading(listPaths).forSite(writing: language)
       let languages = ", word lists for \(lists.languageNames.joined(separator: " and "))"
       let sentences = try sentencePath.flatMap {
         Runtime.disk.exists($0) ? try SentenceModel(path: $0) : nil

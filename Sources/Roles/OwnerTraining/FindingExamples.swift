@@ -112,7 +112,7 @@ struct FindingExamples: HeadContribution {
 
   /// Returns the reports in a study's objects, without those that another one replaces. Of a long
   /// report they have only the beginning, which can affirm a finding, but not exclude one.
-  private static func reports(in objects: [FoundObject]) -> [String] {
+  private static func reports(in objects: [FoundObject]) -> [SectionedReport] {
     let labels = objects.compactMap(\.view).filter { $0.visibleFiles > 0 }.flatMap { view in
       let files = view.record.files.filter { !view.hidden.contains($0.number) }
       return ([nil] + files.map { FileID($0.fileID) }).flatMap(view.reports)
@@ -120,10 +120,11 @@ struct FindingExamples: HeadContribution {
     let replaced = Set(
       labels.compactMap(\.edition).flatMap { edition in edition.replaces.filter { $0 != edition.id }
       })
-    var seen: Set<String> = []
+    var seen: Set<SectionedReport> = []
     return labels.filter { !replaced.contains($0.edition?.id ?? "") }
       .sorted { ($0.edition?.date ?? "", $0.value) < ($1.edition?.date ?? "", $1.value) }
-      .map(\.value).filter { seen.insert($0).inserted }
+      .map { SectionedReport(text: $0.value, edition: $0.edition) }
+      .filter { seen.insert($0).inserted }
   }
 
   /// Sums the pictures, without the findings whose sums would reveal single patients.

@@ -125,7 +125,7 @@ package struct VisibleIndex: Sendable {
     try await whole.findingCases(numbers)
   }
 
-  package func reportTexts(_ names: [String]) async throws -> [[String]] {
+  package func reportTexts(_ names: [String]) async throws -> [[SectionedReport]] {
     try await whole.reportTexts(names)
   }
 

@@ -53,17 +53,17 @@ package final class FindingReader: Sendable {
   /// Returns what the reports of a case say about each of these findings.
   ///
   /// - Parameter reports: the texts in the order of their dates.
-  package func verdicts(on numbers: [Int], in reports: [String]) -> [Verdict] {
+  package func verdicts(on numbers: [Int], in reports: [any ReadableReport]) -> [Verdict] {
     statements(on: numbers, in: reports).map(\.verdict)
   }
 
   /// Returns the clause of the reports that names a finding, or an empty text.
-  package func clause(on number: Int, in reports: [String]) -> String {
+  package func clause(on number: Int, in reports: [any ReadableReport]) -> String {
     statements(on: [number], in: reports)[0].clause
   }
 
-  private func statements(on numbers: [Int], in reports: [String]) -> [Words.Statement] {
-    let later = reports.flatMap(Self.parts).dropFirst()
+  private func statements(on numbers: [Int], in reports: [any ReadableReport]) -> [Words.Statement] {
+    let later = reports.map(\.sectioned).flatMap(Self.parts).dropFirst()
     return state.withLock { state in
       defer { state.words.forgetTexts() }
       let reading = state.words.reading(of: reports)
@@ -89,13 +89,17 @@ package final class FindingReader: Sendable {
   }
 
   /// Divides a report before each heading of an amendment.
-  private static func parts(of report: String) -> [String] {
-    let bytes = Array(report.utf8)
+  private static func parts(of report: SectionedReport) -> [SectionedReport] {
+    let bytes = Array(report.text.utf8)
     let starts = bytes.split { !(0x61...0x7A).contains($0 | 0x20) }.filter { word in
       word.count >= 8 && amendments.contains(String(decoding: word, as: UTF8.self).lowercased())
     }.map(\.startIndex)
-    return zip([0] + starts, starts + [bytes.count]).map {
-      String(decoding: bytes[$0..<$1], as: UTF8.self)
+    return zip([0] + starts, starts + [bytes.count]).map { start, end in
+      SectionedReport(
+        String(decoding: bytes[start..<end], as: UTF8.self),
+        sections: report.sections.filter { (start..<end).contains($0.start) }
+          .map { .init(role: $0.role, start: $0.start - start) },
+        language: report.language, isPartial: report.isPartial && end == bytes.count)
     }
   }
 

@@ -1,19 +1,20 @@
 /// A report as the search reads it: its text, and what its record says about that text.
-public struct ReportText: Hashable, Sendable {
+public struct SectionedReport: Hashable, Sendable {
   /// A part of the text, which ends where the next one begins.
   public struct Section: Hashable, Sendable {
-    public let role: SectionRole
+    /// The role, or nil if only the headings in the text tell it.
+    public let role: SectionRole?
     /// The offset of the section's first byte in the UTF-8 of the text.
     public let start: Int
 
-    public init(role: SectionRole, start: Int) {
+    public init(role: SectionRole?, start: Int) {
       self.role = role
       self.start = start
     }
   }
 
   public let text: String
-  /// The sections in their order. The text before the first one counts as findings.
+  /// The sections in their order. The text before the first one has no role.
   public let sections: [Section]
   /// The language that the record states, such as "de" or "en-US", or an empty string.
   public let language: String
@@ -30,6 +31,15 @@ public struct ReportText: Hashable, Sendable {
   }
 }
 
-extension ReportText: ExpressibleByStringLiteral {
-  public init(stringLiteral text: String) { self.init(text) }
+/// A report with its record, or a plain text.
+public protocol ReadableReport: Sendable {
+  var sectioned: SectionedReport { get }
+}
+
+extension SectionedReport: ReadableReport {
+  public var sectioned: SectionedReport { self }
+}
+
+extension String: ReadableReport {
+  public var sectioned: SectionedReport { SectionedReport(self) }
 }

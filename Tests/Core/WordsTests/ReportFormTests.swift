@@ -1,0 +1,186 @@
+import Synchronization
+import TestScheduling
+import Testing
+
+@testable import Words
+
+private let englishSite = Mutex(
+  WordReader((try? WordLists.builtIn.forSite(writing: "english")) ?? .builtIn))
+
+/// What the sections, fields and language of a report do to its meaning.
+@Suite(.computes) struct ReportFormTests {
+  /// Checks that the reading and the index both give the verdict.
+  private func expect(
+    _ verdict: Verdict, on finding: String = "pneumothorax", in report: any ReadableReport,
+    sourceLocation: SourceLocation = #_sourceLocation
+  ) {
+    let (stated, isFound, isAbsent) = englishSite.withLock { reader in
+      let terms = reader.terms(descriptions: [], reports: [report])
+      func holds(_ text: String) -> Bool {
+        let query = reader.query(text)
+        return query.required.allSatisfy { $0.matches(terms) }
+          && !query.excluded.contains { $0.matches(terms) }
+      }
+      let statement = reader.reading(of: [report]).statement(about: reader.query(finding))
+      return (statement.verdict, holds(finding), holds("no \(finding)"))
+    }
+    let comment: Comment = "\(finding) in \(report.sectioned.text)"
+    #expect(stated == verdict, comment, sourceLocation: sourceLocation)
+    #expect(isFound == (verdict == .affirmed), comment, sourceLocation: sourceLocation)
+    #expect(
+      isAbsent == [.denied, .unmentioned].contains(verdict), comment, sourceLocation: sourceLocation)
+  }
+
+  private func record(_ sections: KeyValuePairs<SectionRole, String>) -> SectionedReport {
+    var text = ""
+    let starts = sections.map { role, words in
+      defer { text += words + "\n" }
+      return SectionedReport.Section(role: role, start: text.utf8.count)
+    }
+    return SectionedReport(text, sections: starts)
+  }
+
+  @Test func aHeadingHasOneRoleInAllLanguages() {
+    let headings: [SectionRole?: [String]] = [
+      .history: [
+        "HISTORY", "Reason for study", "Relevant clinical information", "Previous Findings",
+        "Indications for Procedure", "Rechtfertigende Indikation", "Antécédents", "Motivo",
+      ],
+      .technique: ["Procedure description", "Comparison", "Untersuchungstechnik", "Técnica"],
+      .findings: ["Findings", "History and findings", "Befund", "Résultats", "Hallazgos"],
+      .impression: ["Impression:", "Final diagnosis", "Beurteilung", "Conclusión"],
+      nil: ["", "Pneumothorax", "History of pneumothorax", "Differential diagnosis", "Patient"],
+    ]
+    for (role, names) in headings {
+      for name in names { #expect(SectionRole(heading: name) == role, "\(name)") }
+    }
+  }
+
+  @Test(arguments: [": ", " | ", "\t", "      ", "? ", " - ", " = ", " ........ ", ":\n", "|"])
+  func anAnswerBelongsToItsOwnRow(separator: String) {
+    let forms = [
+      ("Pneumothorax", "Pleural effusion", ["absent", "No", "None", "Known absent", "N"], "yes"),
+      ("pneumothorax", "effusion", ["no", "not seen", "no evidence", "negative"], "present"),
+      ("Pneumothorax", "Pleuraerguss", ["nein", "kein Nachweis", "nicht vorhanden"], "ja"),
+      ("Pneumothorax", "Épanchement pleural", ["non", "absent"], "oui"),
+      ("Neumotórax", "Derrame pleural", ["no", "ausente"], "sí"),
+    ]
+    for (absent, present, denials, yes) in forms {
+      for no in denials {
+        let rows = [absent + separator + no, present + separator + yes]
+        for report in [rows, rows.reversed()].map({ $0.joined(separator: "\n") }) {
+          expect(.denied, in: report)
+          expect(.affirmed, on: "effusion", in: report)
+        }
+      }
+    }
+  }
+
+  @Test(arguments: [
+    "| Pneumothorax | absent |\n| Effusion | present |", "Pneumothorax | no | Effusion | yes",
+    "Effusion: yes, pneumothorax: no", "Effusion: yes Pneumothorax: no",
+    "Finding: Pneumothorax: Known absent\nFinding: Effusion: Known present",
+    "Finding: Pneumothorax\nPresence: absent\nFinding: Effusion",
+    "Pneumothorax: Known absent, left\nEffusion", "Pneumothorax | left | no\nEffusion | left | yes",
+    "Pneumothorax | absent | n/a\nEffusion | present | left", "Pneumothorax: -\nEffusion: 2 cm",
+    "Is there a pneumothorax? No. Is there an effusion? Yes.", "Pneumothorax: 0\nEffusion: 0.5 l",
+    "Small effusion. Edema, pneumothorax: none", "Pneumothorax\tno\nlarge effusion on the left",
+    "Finding | Right | Left\nPneumothorax | no | no\nEffusion | no | yes",
+    "Pneumothorax: no\nEffusion: left: no, right: yes", "No pneumothorax | Effusion",
+  ])
+  func aFormDeniesOneFindingAndAffirmsAnother(report: String) {
+    expect(.denied, in: report)
+    expect(.affirmed, on: "effusion", in: report)
+  }
+
+  @Test(arguments: [
+    "Pneumothorax: not assessed", "Pneumothorax | n/a\nEffusion | no", "Pneumothorax? Unknown.",
+    "Pneumothorax\tnicht beurteilbar", "Pneumothorax : non évalué", "Neumotórax | no valorable",
+    "A pneumothorax cannot be assessed.", "Pneumothorax | possible", "Pneumothorax | yes | no",
+  ])
+  func anOpenAnswerIsNeitherAFindingNorItsAbsence(report: String) { expect(.suspected, in: report) }
+
+  @Test func aRowKeepsItsCells() {
+    expect(.affirmed, on: "right nodule", in: "Nodule | right upper lobe | 5 mm | no")
+    expect(.affirmed, on: "left effusion", in: "Effusion | present | left")
+    expect(.affirmed, in: "Pneumothorax: Present, 3 cm.\nEffusion: Absent.")
+    expect(.affirmed, in: "Pneumothorax | no change")
+    expect(.affirmed, in: "Pneumothorax: yes\nTension: no")
+    expect(.denied, in: "The lungs are clear - no\npneumothorax.")
+    expect(.denied, in: "Lungs:  no evidence of\npneumothorax.")
+  }
+
+  @Test func aHistoryOrATechniqueOfTheRecordStatesNothing() {
+    let report = record([
+      .history: "Pneumonia. No effusion.\n\nFinding: carcinoma", .technique: "Embolism protocol",
+      .findings: "Small pneumothorax", .impression: "No fracture.",
+    ])
+    for silent in ["pneumonia", "effusion", "carcinoma", "embolism"] {
+      expect(.unmentioned, on: silent, in: report)
+    }
+    expect(.affirmed, in: report)
+    expect(.denied, on: "fracture", in: report)
+    expect(.affirmed, in: record([.history: "No evidence of:", .findings: "Pneumothorax"]))
+    expect(.affirmed, in: record([.technique: "Chest.\nFindings: Large pneumothorax."]))
+  }
+
+  @Test(arguments: [
+    "HISTORY:\nCough.\nPneumothorax.\nSmoker: yes\n\nFINDINGS:\nThe lungs are clear.",
+    "Reason for referral: pneumothorax\nThe lungs are clear.",
+    "History: Cough. Pneumothorax.\n\nThe lungs are clear.",
+    "Technique: Two views. Pneumothorax protocol.\nFindings: The lungs are clear.",
+    "Anamnese:\nSturz.\nPneumothorax links.\nBefund:\nDie Lunge ist frei.",
+    "History | pneumothorax\nFindings | The lungs are clear.",
+  ])
+  func aHistoryOrATechniqueInTheTextStatesNothing(report: String) {
+    expect(.unmentioned, in: report)
+  }
+
+  @Test func headingsDivideOnlyTheSectionsWithoutARole() {
+    let report = SectionedReport(
+      "Findings: mass\nTechnique: CT\nImpression: none",
+      sections: [.init(role: .history, start: 0), .init(role: nil, start: 15)])
+    let sections = englishSite.withLock { $0.sections(of: report) }
+    #expect(sections.map(\.role) == [.history, .technique, .impression])
+    #expect(sections.map(\.start) == [0, 15, 29])
+  }
+
+  @Test func aSentenceThatMayBelongToTheHistoryIsSuspected() {
+    expect(.suspected, in: "History: Cough. Pneumothorax.\nThe lungs are clear.")
+  }
+
+  @Test func aReportWithoutItsFindingsProvesNoAbsence() {
+    expect(.unknown, in: SectionedReport("The lungs are clear. No pneumothorax.", isPartial: true))
+    expect(.affirmed, in: SectionedReport("Large pneumothorax.", isPartial: true))
+    expect(.unknown, in: record([.history: "The patient has chest pain."]))
+  }
+
+  @Test(arguments: [
+    ("Core biopsy: synovial sarcoma.", "synovial sarcoma"), ("Warthin tumor.", "tumor"),
+    ("Shave: Merkel cell carcinoma, Breslow 2 mm", "carcinoma"), ("FNA: GIST", "GIST"),
+    ("Sjögren syndrome", "Sjögren"), ("Colles fracture, Frykman IV.", "fracture"),
+    ("Curettage: osteoid osteoma, nidus.", "osteoma"),
+  ])
+  func aShortReportIsInTheLanguageOfTheSite(report: String, finding: String) {
+    expect(.affirmed, on: finding, in: report)
+    expect(.unmentioned, in: report)
+  }
+
+  @Test(arguments: [
+    "Pneumothorax uitgesloten.", "Pneumothorax vyloucen.", "Pneumothorax links verdwenen.",
+    "Pneumothorax kizárható.", "Geen pneumothorax.", "Sağ kostada KIRIK", "Очаг.", "右肺结节",
+    "Stanzbiopsie: Synovialsarkom.", "Pneumothorax: nej",
+  ])
+  func aShortReportThatShowsAnotherLanguageIsNot(report: String) { expect(.unknown, in: report) }
+
+  @Test func aSiteOrARecordStatesAnotherLanguage() throws {
+    let report = "Stanzbiopsie: Synovialsarkom."
+    expect(.affirmed, on: "Synovialsarkom", in: SectionedReport(report, language: "de-CH"))
+    expect(.unknown, in: SectionedReport("Pneumothorax", language: "nl"))
+    expect(.denied, in: SectionedReport("Kein Nachweis eines Pneumothorax.", language: "en-US"))
+    let lists = try WordLists.builtIn.forSite(writing: "german")
+    #expect(WordReader(lists).reading(of: [report]).isUnderstood)
+    #expect(lists.digest != WordLists.builtIn.digest, "the index must be filled anew")
+    #expect(throws: WordLists.Malformed.self) { try lists.forSite(writing: "klingon") }
+  }
+}
