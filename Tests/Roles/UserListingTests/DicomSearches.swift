@@ -1,10 +1,9 @@
 import Base
 import Dicom
 import DicomWeb
-import Enrollment
 import ImageTestSupport
-import Keys
 import Messages
+import RPC
 import SiteClient
 import Testing
 import UserTestSupport
