@@ -40,14 +40,17 @@ struct Answers {
       let gap = passage.gaps[cell.words.lowerBound]
       if gap.contains(.line) { sideCells = 0 }
       if cell.kind == .side, gap.contains(.cell) { sideCells += 1 }
-      if sideCells == 2 { hasSideColumns = true } else if gap.contains(.paragraph) {
+      if sideCells == 2 {
+        hasSideColumns = true
+      } else if gap.contains(.paragraph) {
         hasSideColumns = false
       }
       if !field.isEmpty, continues(field, with: cell) {
         field.append(cell)
         continue
       }
-      let isItem = gap.contains(.comma) && !gap.contains(.line) && isBareName(field, after: listStart)
+      let isItem =
+        gap.contains(.comma) && !gap.contains(.line) && isBareName(field, after: listStart)
       if !isItem { finish(field, from: listStart) }
       listStart = isItem ? listStart ?? field[0].words.lowerBound : nil
       joinCell(cell, to: field)
@@ -209,7 +212,8 @@ struct Answers {
       for at in (listStart ?? first)..<end { passage.answers[at] = verdict }
       return
     }
-    for (before, cell) in zip(field, field.dropFirst()) where cell.verdict ?? .affirmed != .affirmed {
+    for (before, cell) in zip(field, field.dropFirst()) where cell.verdict ?? .affirmed != .affirmed
+    {
       let start = before.kind == .side ? before.words.lowerBound : cell.words.lowerBound
       for at in start..<cell.words.upperBound { passage.answers[at] = .denied }
     }

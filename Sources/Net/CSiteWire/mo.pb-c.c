@@ -325,6 +325,24 @@ void   sfmedir__v1__change_patients_request__init
   static const Sfmedir__V1__ChangePatientsRequest init_value = SFMEDIR__V1__CHANGE_PATIENTS_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__announcement_request__init
+                     (Sfmedir__V1__AnnouncementRequest         *message)
+{
+  static const Sfmedir__V1__AnnouncementRequest init_value = SFMEDIR__V1__ANNOUNCEMENT_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__announcement_outcome__init
+                     (Sfmedir__V1__AnnouncementOutcome         *message)
+{
+  static const Sfmedir__V1__AnnouncementOutcome init_value = SFMEDIR__V1__ANNOUNCEMENT_OUTCOME__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__announcement_reply__init
+                     (Sfmedir__V1__AnnouncementReply         *message)
+{
+  static const Sfmedir__V1__AnnouncementReply init_value = SFMEDIR__V1__ANNOUNCEMENT_REPLY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__hold_request__init
                      (Sfmedir__V1__HoldRequest         *message)
 {
@@ -419,6 +437,18 @@ void   sfmedir__v1__report_text__init
                      (Sfmedir__V1__ReportText         *message)
 {
   static const Sfmedir__V1__ReportText init_value = SFMEDIR__V1__REPORT_TEXT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__document_header__init
+                     (Sfmedir__V1__DocumentHeader         *message)
+{
+  static const Sfmedir__V1__DocumentHeader init_value = SFMEDIR__V1__DOCUMENT_HEADER__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__document_text__init
+                     (Sfmedir__V1__DocumentText         *message)
+{
+  static const Sfmedir__V1__DocumentText init_value = SFMEDIR__V1__DOCUMENT_TEXT__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__page_request__init
@@ -5291,6 +5321,211 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__change_patients_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__announcement_request__field_descriptors[3] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "announcements",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__AnnouncementRequest, n_announcements),
+    offsetof(Sfmedir__V1__AnnouncementRequest, announcements),
+    &sfmedir__v1__patient_announcement__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "import_id",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementRequest, import_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__announcement_request__field_indices_by_name[] = {
+  1,   /* field[1] = announcements */
+  0,   /* field[0] = command */
+  2,   /* field[2] = import_id */
+};
+static const ProtobufCIntRange sfmedir__v1__announcement_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__announcement_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AnnouncementRequest",
+  "AnnouncementRequest",
+  "Sfmedir__V1__AnnouncementRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AnnouncementRequest),
+  3,
+  sfmedir__v1__announcement_request__field_descriptors,
+  sfmedir__v1__announcement_request__field_indices_by_name,
+  1,  sfmedir__v1__announcement_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__announcement_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__announcement_outcome__field_descriptors[4] =
+{
+  {
+    "result",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementOutcome, result),
+    &sfmedir__v1__announcement_result__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "failure",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementOutcome, failure),
+    &sfmedir__v1__item_failure__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_ids",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__AnnouncementOutcome, n_patient_ids),
+    offsetof(Sfmedir__V1__AnnouncementOutcome, patient_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "remark",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementOutcome, remark),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__announcement_outcome__field_indices_by_name[] = {
+  1,   /* field[1] = failure */
+  2,   /* field[2] = patient_ids */
+  3,   /* field[3] = remark */
+  0,   /* field[0] = result */
+};
+static const ProtobufCIntRange sfmedir__v1__announcement_outcome__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__announcement_outcome__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AnnouncementOutcome",
+  "AnnouncementOutcome",
+  "Sfmedir__V1__AnnouncementOutcome",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AnnouncementOutcome),
+  4,
+  sfmedir__v1__announcement_outcome__field_descriptors,
+  sfmedir__v1__announcement_outcome__field_indices_by_name,
+  1,  sfmedir__v1__announcement_outcome__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__announcement_outcome__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__announcement_reply__field_descriptors[3] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementReply, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "outcomes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__AnnouncementReply, n_outcomes),
+    offsetof(Sfmedir__V1__AnnouncementReply, outcomes),
+    &sfmedir__v1__announcement_outcome__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "undo_days",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementReply, undo_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__announcement_reply__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = outcomes */
+  2,   /* field[2] = undo_days */
+};
+static const ProtobufCIntRange sfmedir__v1__announcement_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__announcement_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AnnouncementReply",
+  "AnnouncementReply",
+  "Sfmedir__V1__AnnouncementReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AnnouncementReply),
+  3,
+  sfmedir__v1__announcement_reply__field_descriptors,
+  sfmedir__v1__announcement_reply__field_indices_by_name,
+  1,  sfmedir__v1__announcement_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__announcement_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__hold_request__field_descriptors[3] =
 {
   {
@@ -6695,6 +6930,108 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_text__descriptor =
   sfmedir__v1__report_text__field_indices_by_name,
   1,  sfmedir__v1__report_text__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__report_text__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__document_header__field_descriptors[1] =
+{
+  {
+    "size_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DocumentHeader, size_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__document_header__field_indices_by_name[] = {
+  0,   /* field[0] = size_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__document_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__document_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DocumentHeader",
+  "DocumentHeader",
+  "Sfmedir__V1__DocumentHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DocumentHeader),
+  1,
+  sfmedir__v1__document_header__field_descriptors,
+  sfmedir__v1__document_header__field_indices_by_name,
+  1,  sfmedir__v1__document_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__document_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__document_text__field_descriptors[3] =
+{
+  {
+    "text",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DocumentText, text),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_partial",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DocumentText, is_partial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_draft",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DocumentText, is_draft),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__document_text__field_indices_by_name[] = {
+  2,   /* field[2] = is_draft */
+  1,   /* field[1] = is_partial */
+  0,   /* field[0] = text */
+};
+static const ProtobufCIntRange sfmedir__v1__document_text__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__document_text__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DocumentText",
+  "DocumentText",
+  "Sfmedir__V1__DocumentText",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DocumentText),
+  3,
+  sfmedir__v1__document_text__field_descriptors,
+  sfmedir__v1__document_text__field_indices_by_name,
+  1,  sfmedir__v1__document_text__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__document_text__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__page_request__field_descriptors[1] =
@@ -9069,7 +9406,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__split_aliases__descriptor =
   sfmedir__v1__split_aliases__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[65] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[70] =
 {
   { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
   { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
@@ -9101,6 +9438,10 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "ConfirmStudies", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "AcceptStatements", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "RejectStatements", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "AnnouncePatients", &sfmedir__v1__announcement_request__descriptor, &sfmedir__v1__announcement_reply__descriptor },
+  { "PreviewAnnouncements", &sfmedir__v1__announcement_request__descriptor, &sfmedir__v1__announcement_reply__descriptor },
+  { "AcceptAnnouncements", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "RejectAnnouncements", &sfmedir__v1__change_patients_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "ReadWaitingStatements", &sfmedir__v1__subject_target__descriptor, &sfmedir__v1__report_text__descriptor },
   { "ListReviewGroups", &sfmedir__v1__review_limit__descriptor, &sfmedir__v1__review_reply__descriptor },
   { "ListReviewPictures", &sfmedir__v1__review_selection__descriptor, &sfmedir__v1__review_reply__descriptor },
@@ -9125,6 +9466,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "FinishLabelImport", &sfmedir__v1__import_ticket__descriptor, &sfmedir__v1__empty__descriptor },
   { "AbandonLabelImport", &sfmedir__v1__import_ticket__descriptor, &sfmedir__v1__abandoned_import__descriptor },
   { "ReadReport", &sfmedir__v1__label__descriptor, &sfmedir__v1__report_text__descriptor },
+  { "ReadDocument", &sfmedir__v1__document_header__descriptor, &sfmedir__v1__document_text__descriptor },
   { "ListWaitingReports", &sfmedir__v1__page_request__descriptor, &sfmedir__v1__waiting_report_page__descriptor },
   { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "PlanUndo", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
@@ -9138,70 +9480,75 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
-  52,        /* AbandonLabelImport */
+  56,        /* AbandonLabelImport */
+  32,        /* AcceptAnnouncements */
   28,        /* AcceptStatements */
-  49,        /* BeginLabelImport */
+  30,        /* AnnouncePatients */
+  53,        /* BeginLabelImport */
   3,        /* CheckBarred */
-  61,        /* CheckExclusions */
+  66,        /* CheckExclusions */
   1,        /* CheckFiles */
   2,        /* CheckInstances */
   18,        /* CheckPixels */
   6,        /* CheckSpool */
-  60,        /* CheckUploads */
+  65,        /* CheckUploads */
   4,        /* CompareStudies */
-  59,        /* CompleteID */
-  40,        /* ConfirmDate */
+  64,        /* CompleteID */
+  44,        /* ConfirmDate */
   26,        /* ConfirmPatients */
   27,        /* ConfirmStudies */
-  63,        /* ContributeToHead */
-  34,        /* DecideReview */
+  68,        /* ContributeToHead */
+  38,        /* DecideReview */
   5,        /* DoubtRefiled */
   12,        /* ExportAttachments */
-  45,        /* ExportHolds */
+  49,        /* ExportHolds */
   10,        /* ExportKeptOut */
   13,        /* ExportRemovedFile */
   16,        /* FindErasureSubjects */
-  42,        /* FindHolds */
+  46,        /* FindHolds */
   15,        /* FinishImport */
-  51,        /* FinishLabelImport */
+  55,        /* FinishLabelImport */
   7,        /* GetBucketLag */
   22,        /* GetPatients */
   19,        /* GetPixelStatus */
-  55,        /* History */
+  60,        /* History */
   14,        /* ImportAttachments */
-  46,        /* ImportHold */
+  50,        /* ImportHold */
   11,        /* ImportKeptOut */
-  38,        /* ImportRule */
-  39,        /* ListDue */
-  58,        /* ListEntries */
-  41,        /* ListHolds */
+  42,        /* ImportRule */
+  43,        /* ListDue */
+  63,        /* ListEntries */
+  45,        /* ListHolds */
   21,        /* ListObjections */
-  33,        /* ListReviewEvents */
-  31,        /* ListReviewGroups */
-  32,        /* ListReviewPictures */
-  35,        /* ListRules */
-  54,        /* ListWaitingReports */
+  37,        /* ListReviewEvents */
+  35,        /* ListReviewGroups */
+  36,        /* ListReviewPictures */
+  39,        /* ListRules */
+  59,        /* ListWaitingReports */
   23,        /* MergePatients */
   17,        /* Move */
   25,        /* MoveStudies */
-  64,        /* OwnerStatus */
-  43,        /* PlaceHolds */
-  56,        /* PlanUndo */
-  48,        /* PreviewLabels */
-  53,        /* ReadReport */
-  30,        /* ReadWaitingStatements */
-  62,        /* RecordTraining */
+  69,        /* OwnerStatus */
+  47,        /* PlaceHolds */
+  61,        /* PlanUndo */
+  31,        /* PreviewAnnouncements */
+  52,        /* PreviewLabels */
+  58,        /* ReadDocument */
+  57,        /* ReadReport */
+  34,        /* ReadWaitingStatements */
+  67,        /* RecordTraining */
+  33,        /* RejectAnnouncements */
   29,        /* RejectStatements */
-  44,        /* ReleaseHold */
+  48,        /* ReleaseHold */
   8,        /* Remove */
-  37,        /* RemoveRule */
-  50,        /* RenewLabelImport */
+  41,        /* RemoveRule */
+  54,        /* RenewLabelImport */
   9,        /* Restore */
-  47,        /* SetLabels */
-  36,        /* SetRule */
+  51,        /* SetLabels */
+  40,        /* SetRule */
   24,        /* SplitPatient */
   0,        /* Store */
-  57,        /* Undo */
+  62,        /* Undo */
   20         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
@@ -9211,7 +9558,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  65,
+  70,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

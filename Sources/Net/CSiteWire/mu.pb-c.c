@@ -61,6 +61,18 @@ void   sfmedir__v1__series_entry__init
   static const Sfmedir__V1__SeriesEntry init_value = SFMEDIR__V1__SERIES_ENTRY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__joined_report__init
+                     (Sfmedir__V1__JoinedReport         *message)
+{
+  static const Sfmedir__V1__JoinedReport init_value = SFMEDIR__V1__JOINED_REPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__study_values__init
+                     (Sfmedir__V1__StudyValues         *message)
+{
+  static const Sfmedir__V1__StudyValues init_value = SFMEDIR__V1__STUDY_VALUES__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__apart_series__init
                      (Sfmedir__V1__ApartSeries         *message)
 {
@@ -1012,7 +1024,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[15] =
 {
   {
     "central",
@@ -1158,10 +1170,47 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "reports",
+    200,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SeriesEntry, n_reports),
+    offsetof(Sfmedir__V1__SeriesEntry, reports),
+    &sfmedir__v1__joined_report__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "clause_drafts",
+    201,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BOOL,
+    offsetof(Sfmedir__V1__SeriesEntry, n_clause_drafts),
+    offsetof(Sfmedir__V1__SeriesEntry, clause_drafts),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study",
+    240,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, study),
+    &sfmedir__v1__study_values__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
   0,   /* field[0] = central */
+  13,   /* field[13] = clause_drafts */
   9,   /* field[9] = clause_verdicts */
   6,   /* field[6] = clauses */
   5,   /* field[5] = collections */
@@ -1170,15 +1219,19 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   4,   /* field[4] = labels */
   11,   /* field[11] = level */
   10,   /* field[10] = priors */
+  12,   /* field[12] = reports */
   7,   /* field[7] = searched_literally */
   3,   /* field[3] = slices */
+  14,   /* field[14] = study */
 };
-static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 45, 9 },
   { 100, 10 },
-  { 0, 12 }
+  { 200, 12 },
+  { 240, 14 },
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -1188,11 +1241,217 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  12,
+  15,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
-  3,  sfmedir__v1__series_entry__number_ranges,
+  5,  sfmedir__v1__series_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__joined_report__field_descriptors[4] =
+{
+  {
+    "edition",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JoinedReport, edition),
+    &sfmedir__v1__report_edition__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "start",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JoinedReport, start),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "size",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JoinedReport, size),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_of_patient",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__JoinedReport, is_of_patient),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__joined_report__field_indices_by_name[] = {
+  0,   /* field[0] = edition */
+  3,   /* field[3] = is_of_patient */
+  2,   /* field[2] = size */
+  1,   /* field[1] = start */
+};
+static const ProtobufCIntRange sfmedir__v1__joined_report__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__joined_report__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.JoinedReport",
+  "JoinedReport",
+  "Sfmedir__V1__JoinedReport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__JoinedReport),
+  4,
+  sfmedir__v1__joined_report__field_descriptors,
+  sfmedir__v1__joined_report__field_indices_by_name,
+  1,  sfmedir__v1__joined_report__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__joined_report__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__study_values__field_descriptors[8] =
+{
+  {
+    "date",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyValues, date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "time",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyValues, time),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "description",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyValues, description),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "accession",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyValues, accession),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyValues, study_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "referring_physician",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyValues, referring_physician),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "age",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyValues, age),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "institutions",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__StudyValues, n_institutions),
+    offsetof(Sfmedir__V1__StudyValues, institutions),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__study_values__field_indices_by_name[] = {
+  3,   /* field[3] = accession */
+  6,   /* field[6] = age */
+  0,   /* field[0] = date */
+  2,   /* field[2] = description */
+  7,   /* field[7] = institutions */
+  5,   /* field[5] = referring_physician */
+  4,   /* field[4] = study_id */
+  1,   /* field[1] = time */
+};
+static const ProtobufCIntRange sfmedir__v1__study_values__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__study_values__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StudyValues",
+  "StudyValues",
+  "Sfmedir__V1__StudyValues",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StudyValues),
+  8,
+  sfmedir__v1__study_values__field_descriptors,
+  sfmedir__v1__study_values__field_indices_by_name,
+  1,  sfmedir__v1__study_values__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__study_values__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__apart_series__field_descriptors[2] =

@@ -19,10 +19,40 @@ void   sfmedir__v1__patient_doubt__init
   static const Sfmedir__V1__PatientDoubt init_value = SFMEDIR__V1__PATIENT_DOUBT__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__doubted_change__init
+                     (Sfmedir__V1__DoubtedChange         *message)
+{
+  static const Sfmedir__V1__DoubtedChange init_value = SFMEDIR__V1__DOUBTED_CHANGE__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__patient_record__init
                      (Sfmedir__V1__PatientRecord         *message)
 {
   static const Sfmedir__V1__PatientRecord init_value = SFMEDIR__V1__PATIENT_RECORD__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__patient_number__init
+                     (Sfmedir__V1__PatientNumber         *message)
+{
+  static const Sfmedir__V1__PatientNumber init_value = SFMEDIR__V1__PATIENT_NUMBER__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__patient_announcement__init
+                     (Sfmedir__V1__PatientAnnouncement         *message)
+{
+  static const Sfmedir__V1__PatientAnnouncement init_value = SFMEDIR__V1__PATIENT_ANNOUNCEMENT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__announcement_log__init
+                     (Sfmedir__V1__AnnouncementLog         *message)
+{
+  static const Sfmedir__V1__AnnouncementLog init_value = SFMEDIR__V1__ANNOUNCEMENT_LOG__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__waiting_announcement__init
+                     (Sfmedir__V1__WaitingAnnouncement         *message)
+{
+  static const Sfmedir__V1__WaitingAnnouncement init_value = SFMEDIR__V1__WAITING_ANNOUNCEMENT__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__patient_study__init
@@ -61,7 +91,7 @@ void   sfmedir__v1__lists_followed__init
   static const Sfmedir__V1__ListsFollowed init_value = SFMEDIR__V1__LISTS_FOLLOWED__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__patient_alias__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_alias__field_descriptors[7] =
 {
   {
     "issuer",
@@ -135,19 +165,33 @@ static const ProtobufCFieldDescriptor sfmedir__v1__patient_alias__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_announced",
+    220,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAlias, is_announced),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__patient_alias__field_indices_by_name[] = {
   2,   /* field[2] = birth_date */
   1,   /* field[1] = id */
+  6,   /* field[6] = is_announced */
   5,   /* field[5] = is_unconfirmed */
   0,   /* field[0] = issuer */
   3,   /* field[3] = name */
   4,   /* field[4] = sex */
 };
-static const ProtobufCIntRange sfmedir__v1__patient_alias__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__patient_alias__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 220, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__patient_alias__descriptor =
 {
@@ -157,14 +201,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_alias__descriptor =
   "Sfmedir__V1__PatientAlias",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PatientAlias),
-  6,
+  7,
   sfmedir__v1__patient_alias__field_descriptors,
   sfmedir__v1__patient_alias__field_indices_by_name,
-  1,  sfmedir__v1__patient_alias__number_ranges,
+  2,  sfmedir__v1__patient_alias__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__patient_alias__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__patient_doubt__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_doubt__field_descriptors[4] =
 {
   {
     "reason",
@@ -202,16 +246,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__patient_doubt__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "announced",
+    220,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientDoubt, announced),
+    &sfmedir__v1__patient_alias__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__patient_doubt__field_indices_by_name[] = {
+  3,   /* field[3] = announced */
   1,   /* field[1] = other_patient */
   0,   /* field[0] = reason */
   2,   /* field[2] = study_ids */
 };
-static const ProtobufCIntRange sfmedir__v1__patient_doubt__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__patient_doubt__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 220, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__patient_doubt__descriptor =
 {
@@ -221,14 +279,78 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_doubt__descriptor =
   "Sfmedir__V1__PatientDoubt",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PatientDoubt),
-  3,
+  4,
   sfmedir__v1__patient_doubt__field_descriptors,
   sfmedir__v1__patient_doubt__field_indices_by_name,
-  1,  sfmedir__v1__patient_doubt__number_ranges,
+  2,  sfmedir__v1__patient_doubt__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__patient_doubt__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__patient_record__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__doubted_change__field_descriptors[3] =
+{
+  {
+    "reason",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DoubtedChange, reason),
+    &sfmedir__v1__doubt_reason__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "present",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DoubtedChange, present),
+    &sfmedir__v1__patient_alias__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "former",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DoubtedChange, former),
+    &sfmedir__v1__patient_alias__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__doubted_change__field_indices_by_name[] = {
+  2,   /* field[2] = former */
+  1,   /* field[1] = present */
+  0,   /* field[0] = reason */
+};
+static const ProtobufCIntRange sfmedir__v1__doubted_change__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__doubted_change__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DoubtedChange",
+  "DoubtedChange",
+  "Sfmedir__V1__DoubtedChange",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DoubtedChange),
+  3,
+  sfmedir__v1__doubted_change__field_descriptors,
+  sfmedir__v1__doubted_change__field_indices_by_name,
+  1,  sfmedir__v1__doubted_change__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__doubted_change__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_record__field_descriptors[7] =
 {
   {
     "aliases",
@@ -290,19 +412,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__patient_record__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "doubted_change",
+    220,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientRecord, doubted_change),
+    &sfmedir__v1__doubted_change__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rejected_changes",
+    221,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__PatientRecord, n_rejected_changes),
+    offsetof(Sfmedir__V1__PatientRecord, rejected_changes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__patient_record__field_indices_by_name[] = {
   0,   /* field[0] = aliases */
+  5,   /* field[5] = doubted_change */
   1,   /* field[1] = doubts */
   4,   /* field[4] = former_ids */
   3,   /* field[3] = merged_into */
+  6,   /* field[6] = rejected_changes */
   2,   /* field[2] = strangers */
 };
-static const ProtobufCIntRange sfmedir__v1__patient_record__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__patient_record__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 9, 4 },
-  { 0, 5 }
+  { 220, 5 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__patient_record__descriptor =
 {
@@ -312,11 +461,397 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_record__descriptor =
   "Sfmedir__V1__PatientRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PatientRecord),
-  5,
+  7,
   sfmedir__v1__patient_record__field_descriptors,
   sfmedir__v1__patient_record__field_indices_by_name,
-  2,  sfmedir__v1__patient_record__number_ranges,
+  3,  sfmedir__v1__patient_record__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__patient_record__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_number__field_descriptors[2] =
+{
+  {
+    "id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientNumber, id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "issuer",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientNumber, issuer),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__patient_number__field_indices_by_name[] = {
+  0,   /* field[0] = id */
+  1,   /* field[1] = issuer */
+};
+static const ProtobufCIntRange sfmedir__v1__patient_number__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__patient_number__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PatientNumber",
+  "PatientNumber",
+  "Sfmedir__V1__PatientNumber",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PatientNumber),
+  2,
+  sfmedir__v1__patient_number__field_descriptors,
+  sfmedir__v1__patient_number__field_indices_by_name,
+  1,  sfmedir__v1__patient_number__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__patient_number__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__patient_announcement__field_descriptors[12] =
+{
+  {
+    "kind",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, kind),
+    &sfmedir__v1__announcement_kind__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "numbers",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PatientAnnouncement, n_numbers),
+    offsetof(Sfmedir__V1__PatientAnnouncement, numbers),
+    &sfmedir__v1__patient_number__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "former_numbers",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PatientAnnouncement, n_former_numbers),
+    offsetof(Sfmedir__V1__PatientAnnouncement, former_numbers),
+    &sfmedir__v1__patient_number__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "name",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "birth_date",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, birth_date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sex",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, sex),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "deletes_name",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, deletes_name),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "deletes_birth_date",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, deletes_birth_date),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "deletes_sex",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, deletes_sex),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "former_name",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, former_name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "happened_at_milliseconds",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, happened_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "digest",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PatientAnnouncement, digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__patient_announcement__field_indices_by_name[] = {
+  4,   /* field[4] = birth_date */
+  7,   /* field[7] = deletes_birth_date */
+  6,   /* field[6] = deletes_name */
+  8,   /* field[8] = deletes_sex */
+  11,   /* field[11] = digest */
+  9,   /* field[9] = former_name */
+  2,   /* field[2] = former_numbers */
+  10,   /* field[10] = happened_at_milliseconds */
+  0,   /* field[0] = kind */
+  3,   /* field[3] = name */
+  1,   /* field[1] = numbers */
+  5,   /* field[5] = sex */
+};
+static const ProtobufCIntRange sfmedir__v1__patient_announcement__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 12 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__patient_announcement__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PatientAnnouncement",
+  "PatientAnnouncement",
+  "Sfmedir__V1__PatientAnnouncement",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PatientAnnouncement),
+  12,
+  sfmedir__v1__patient_announcement__field_descriptors,
+  sfmedir__v1__patient_announcement__field_indices_by_name,
+  1,  sfmedir__v1__patient_announcement__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__patient_announcement__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__announcement_log__field_descriptors[4] =
+{
+  {
+    "values_at_milliseconds",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementLog, values_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "number_at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementLog, number_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "latest",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__AnnouncementLog, n_latest),
+    offsetof(Sfmedir__V1__AnnouncementLog, latest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "others",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__AnnouncementLog, n_others),
+    offsetof(Sfmedir__V1__AnnouncementLog, others),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__announcement_log__field_indices_by_name[] = {
+  2,   /* field[2] = latest */
+  1,   /* field[1] = number_at_milliseconds */
+  3,   /* field[3] = others */
+  0,   /* field[0] = values_at_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__announcement_log__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__announcement_log__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AnnouncementLog",
+  "AnnouncementLog",
+  "Sfmedir__V1__AnnouncementLog",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AnnouncementLog),
+  4,
+  sfmedir__v1__announcement_log__field_descriptors,
+  sfmedir__v1__announcement_log__field_indices_by_name,
+  1,  sfmedir__v1__announcement_log__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__announcement_log__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__waiting_announcement__field_descriptors[4] =
+{
+  {
+    "announcement",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingAnnouncement, announcement),
+    &sfmedir__v1__patient_announcement__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "received_at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingAnnouncement, received_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "position",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingAnnouncement, position),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values_at_milliseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingAnnouncement, values_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__waiting_announcement__field_indices_by_name[] = {
+  0,   /* field[0] = announcement */
+  2,   /* field[2] = position */
+  1,   /* field[1] = received_at_milliseconds */
+  3,   /* field[3] = values_at_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__waiting_announcement__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__waiting_announcement__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.WaitingAnnouncement",
+  "WaitingAnnouncement",
+  "Sfmedir__V1__WaitingAnnouncement",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__WaitingAnnouncement),
+  4,
+  sfmedir__v1__waiting_announcement__field_descriptors,
+  sfmedir__v1__waiting_announcement__field_indices_by_name,
+  1,  sfmedir__v1__waiting_announcement__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__waiting_announcement__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__patient_study__field_descriptors[10] =
@@ -759,7 +1294,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__lists_followed__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__lists_followed__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__doubt_reason__enum_values_by_number[6] =
+static const ProtobufCEnumValue sfmedir__v1__doubt_reason__enum_values_by_number[10] =
 {
   { "DOUBT_REASON_UNSPECIFIED", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_UNSPECIFIED", 0 },
   { "DOUBT_REASON_SAME_ID", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_SAME_ID", 1 },
@@ -767,12 +1302,20 @@ static const ProtobufCEnumValue sfmedir__v1__doubt_reason__enum_values_by_number
   { "DOUBT_REASON_SAME_NAME", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_SAME_NAME", 3 },
   { "DOUBT_REASON_MIXED", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_MIXED", 4 },
   { "DOUBT_REASON_CORRECTED", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_CORRECTED", 5 },
+  { "DOUBT_REASON_ANNOUNCED_CONFLICT", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_ANNOUNCED_CONFLICT", 220 },
+  { "DOUBT_REASON_ANNOUNCED_VALUES", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_ANNOUNCED_VALUES", 221 },
+  { "DOUBT_REASON_ANNOUNCED_NUMBER", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_ANNOUNCED_NUMBER", 222 },
+  { "DOUBT_REASON_ANNOUNCED_REVERSAL", "SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_ANNOUNCED_REVERSAL", 223 },
 };
 static const ProtobufCIntRange sfmedir__v1__doubt_reason__value_ranges[] = {
-{0, 0},{0, 6}
+{0, 0},{220, 6},{0, 10}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__doubt_reason__enum_values_by_name[6] =
+static const ProtobufCEnumValueIndex sfmedir__v1__doubt_reason__enum_values_by_name[10] =
 {
+  { "DOUBT_REASON_ANNOUNCED_CONFLICT", 6 },
+  { "DOUBT_REASON_ANNOUNCED_NUMBER", 8 },
+  { "DOUBT_REASON_ANNOUNCED_REVERSAL", 9 },
+  { "DOUBT_REASON_ANNOUNCED_VALUES", 7 },
   { "DOUBT_REASON_CORRECTED", 5 },
   { "DOUBT_REASON_MIXED", 4 },
   { "DOUBT_REASON_OTHER_PATIENT_IDS", 2 },
@@ -787,12 +1330,80 @@ const ProtobufCEnumDescriptor sfmedir__v1__doubt_reason__descriptor =
   "DoubtReason",
   "Sfmedir__V1__DoubtReason",
   "sfmedir.v1",
-  6,
+  10,
   sfmedir__v1__doubt_reason__enum_values_by_number,
-  6,
+  10,
   sfmedir__v1__doubt_reason__enum_values_by_name,
-  1,
+  2,
   sfmedir__v1__doubt_reason__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__announcement_kind__enum_values_by_number[4] =
+{
+  { "ANNOUNCEMENT_KIND_UNSPECIFIED", "SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_UNSPECIFIED", 0 },
+  { "ANNOUNCEMENT_KIND_UPDATE", "SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_UPDATE", 1 },
+  { "ANNOUNCEMENT_KIND_RENUMBER", "SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_RENUMBER", 2 },
+  { "ANNOUNCEMENT_KIND_MERGE", "SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_MERGE", 3 },
+};
+static const ProtobufCIntRange sfmedir__v1__announcement_kind__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__announcement_kind__enum_values_by_name[4] =
+{
+  { "ANNOUNCEMENT_KIND_MERGE", 3 },
+  { "ANNOUNCEMENT_KIND_RENUMBER", 2 },
+  { "ANNOUNCEMENT_KIND_UNSPECIFIED", 0 },
+  { "ANNOUNCEMENT_KIND_UPDATE", 1 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__announcement_kind__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AnnouncementKind",
+  "AnnouncementKind",
+  "Sfmedir__V1__AnnouncementKind",
+  "sfmedir.v1",
+  4,
+  sfmedir__v1__announcement_kind__enum_values_by_number,
+  4,
+  sfmedir__v1__announcement_kind__enum_values_by_name,
+  1,
+  sfmedir__v1__announcement_kind__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__announcement_result__enum_values_by_number[6] =
+{
+  { "ANNOUNCEMENT_RESULT_UNSPECIFIED", "SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_UNSPECIFIED", 0 },
+  { "ANNOUNCEMENT_RESULT_APPLIED", "SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_APPLIED", 1 },
+  { "ANNOUNCEMENT_RESULT_UNCHANGED", "SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_UNCHANGED", 2 },
+  { "ANNOUNCEMENT_RESULT_WAITING", "SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_WAITING", 3 },
+  { "ANNOUNCEMENT_RESULT_DOUBTED", "SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_DOUBTED", 4 },
+  { "ANNOUNCEMENT_RESULT_IGNORED", "SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_IGNORED", 5 },
+};
+static const ProtobufCIntRange sfmedir__v1__announcement_result__value_ranges[] = {
+{0, 0},{0, 6}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__announcement_result__enum_values_by_name[6] =
+{
+  { "ANNOUNCEMENT_RESULT_APPLIED", 1 },
+  { "ANNOUNCEMENT_RESULT_DOUBTED", 4 },
+  { "ANNOUNCEMENT_RESULT_IGNORED", 5 },
+  { "ANNOUNCEMENT_RESULT_UNCHANGED", 2 },
+  { "ANNOUNCEMENT_RESULT_UNSPECIFIED", 0 },
+  { "ANNOUNCEMENT_RESULT_WAITING", 3 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__announcement_result__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AnnouncementResult",
+  "AnnouncementResult",
+  "Sfmedir__V1__AnnouncementResult",
+  "sfmedir.v1",
+  6,
+  sfmedir__v1__announcement_result__enum_values_by_number,
+  6,
+  sfmedir__v1__announcement_result__enum_values_by_name,
+  1,
+  sfmedir__v1__announcement_result__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCEnumValue sfmedir__v1__study_doubt_reason__enum_values_by_number[5] =

@@ -670,7 +670,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_preview__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reader_preview__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descriptors[12] =
 {
   {
     "failure",
@@ -792,6 +792,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_document_partial",
+    200,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderReply, is_document_partial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_document_draft",
+    201,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderReply, is_document_draft),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_reply__field_indices_by_name[] = {
   9,   /* field[9] = document_text */
@@ -802,13 +826,16 @@ static const unsigned sfmedir__v1__reader_reply__field_indices_by_name[] = {
   5,   /* field[5] = frames */
   1,   /* field[1] = has_no_picture */
   8,   /* field[8] = is_damaged */
+  11,   /* field[11] = is_document_draft */
+  10,   /* field[10] = is_document_partial */
   4,   /* field[4] = pixel_digest */
   6,   /* field[6] = preview */
 };
-static const ProtobufCIntRange sfmedir__v1__reader_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__reader_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 200, 10 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor =
 {
@@ -818,10 +845,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor =
   "Sfmedir__V1__ReaderReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderReply),
-  10,
+  12,
   sfmedir__v1__reader_reply__field_descriptors,
   sfmedir__v1__reader_reply__field_indices_by_name,
-  1,  sfmedir__v1__reader_reply__number_ranges,
+  2,  sfmedir__v1__reader_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__reader_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1274,7 +1301,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__pixel_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pixel_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[6] =
+static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[7] =
 {
   { "FRAME_CHOICE_UNSPECIFIED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED", 0 },
   { "FRAME_CHOICE_INDEXED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_INDEXED", 1 },
@@ -1282,12 +1309,14 @@ static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number
   { "FRAME_CHOICE_LISTED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_LISTED", 3 },
   { "FRAME_CHOICE_ENCODER_INPUT", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT", 4 },
   { "FRAME_CHOICE_SAMPLES", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_SAMPLES", 5 },
+  { "FRAME_CHOICE_DOCUMENT", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_DOCUMENT", 6 },
 };
 static const ProtobufCIntRange sfmedir__v1__frame_choice__value_ranges[] = {
-{0, 0},{0, 6}
+{0, 0},{0, 7}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__frame_choice__enum_values_by_name[6] =
+static const ProtobufCEnumValueIndex sfmedir__v1__frame_choice__enum_values_by_name[7] =
 {
+  { "FRAME_CHOICE_DOCUMENT", 6 },
   { "FRAME_CHOICE_ENCODER_INPUT", 4 },
   { "FRAME_CHOICE_INDEXED", 1 },
   { "FRAME_CHOICE_LISTED", 3 },
@@ -1302,9 +1331,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__frame_choice__descriptor =
   "FrameChoice",
   "Sfmedir__V1__FrameChoice",
   "sfmedir.v1",
-  6,
+  7,
   sfmedir__v1__frame_choice__enum_values_by_number,
-  6,
+  7,
   sfmedir__v1__frame_choice__enum_values_by_name,
   1,
   sfmedir__v1__frame_choice__value_ranges,

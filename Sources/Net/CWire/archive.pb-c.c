@@ -31,6 +31,12 @@ void   sfmedir__v1__report_edition__init
   static const Sfmedir__V1__ReportEdition init_value = SFMEDIR__V1__REPORT_EDITION__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__report_section__init
+                     (Sfmedir__V1__ReportSection         *message)
+{
+  static const Sfmedir__V1__ReportSection init_value = SFMEDIR__V1__REPORT_SECTION__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__report_part__init
                      (Sfmedir__V1__ReportPart         *message)
 {
@@ -410,7 +416,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__label__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descriptors[9] =
 {
   {
     "id",
@@ -472,18 +478,70 @@ static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_of_file",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, is_of_file),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sections",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ReportEdition, n_sections),
+    offsetof(Sfmedir__V1__ReportEdition, sections),
+    &sfmedir__v1__report_section__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "language",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, language),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sender",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, sender),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__report_edition__field_indices_by_name[] = {
   1,   /* field[1] = date */
   0,   /* field[0] = id */
+  5,   /* field[5] = is_of_file */
   4,   /* field[4] = is_partial */
+  7,   /* field[7] = language */
   3,   /* field[3] = replaces */
+  6,   /* field[6] = sections */
+  8,   /* field[8] = sender */
   2,   /* field[2] = status */
 };
 static const ProtobufCIntRange sfmedir__v1__report_edition__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor =
 {
@@ -493,11 +551,62 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor =
   "Sfmedir__V1__ReportEdition",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReportEdition),
-  5,
+  9,
   sfmedir__v1__report_edition__field_descriptors,
   sfmedir__v1__report_edition__field_indices_by_name,
   1,  sfmedir__v1__report_edition__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__report_edition__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__report_section__field_descriptors[2] =
+{
+  {
+    "role",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportSection, role),
+    &sfmedir__v1__report_role__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "start",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportSection, start),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__report_section__field_indices_by_name[] = {
+  0,   /* field[0] = role */
+  1,   /* field[1] = start */
+};
+static const ProtobufCIntRange sfmedir__v1__report_section__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__report_section__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReportSection",
+  "ReportSection",
+  "Sfmedir__V1__ReportSection",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReportSection),
+  2,
+  sfmedir__v1__report_section__field_descriptors,
+  sfmedir__v1__report_section__field_indices_by_name,
+  1,  sfmedir__v1__report_section__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__report_section__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__report_part__field_descriptors[1] =
@@ -2090,6 +2199,40 @@ const ProtobufCEnumDescriptor sfmedir__v1__report_status__descriptor =
   sfmedir__v1__report_status__enum_values_by_name,
   1,
   sfmedir__v1__report_status__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__report_role__enum_values_by_number[5] =
+{
+  { "REPORT_ROLE_UNSPECIFIED", "SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_UNSPECIFIED", 0 },
+  { "REPORT_ROLE_HISTORY", "SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_HISTORY", 1 },
+  { "REPORT_ROLE_TECHNIQUE", "SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_TECHNIQUE", 2 },
+  { "REPORT_ROLE_FINDINGS", "SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_FINDINGS", 3 },
+  { "REPORT_ROLE_IMPRESSION", "SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_IMPRESSION", 4 },
+};
+static const ProtobufCIntRange sfmedir__v1__report_role__value_ranges[] = {
+{0, 0},{0, 5}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__report_role__enum_values_by_name[5] =
+{
+  { "REPORT_ROLE_FINDINGS", 3 },
+  { "REPORT_ROLE_HISTORY", 1 },
+  { "REPORT_ROLE_IMPRESSION", 4 },
+  { "REPORT_ROLE_TECHNIQUE", 2 },
+  { "REPORT_ROLE_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__report_role__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReportRole",
+  "ReportRole",
+  "Sfmedir__V1__ReportRole",
+  "sfmedir.v1",
+  5,
+  sfmedir__v1__report_role__enum_values_by_number,
+  5,
+  sfmedir__v1__report_role__enum_values_by_name,
+  1,
+  sfmedir__v1__report_role__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCEnumValue sfmedir__v1__row_kind__enum_values_by_number[9] =

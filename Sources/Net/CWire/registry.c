@@ -60,6 +60,7 @@ static const sfm_registered_message messages[] = {
   {"archive", &sfmedir__v1__picture_region__descriptor},
   {"archive", &sfmedir__v1__label__descriptor},
   {"archive", &sfmedir__v1__report_edition__descriptor},
+  {"archive", &sfmedir__v1__report_section__descriptor},
   {"archive", &sfmedir__v1__report_part__descriptor},
   {"archive", &sfmedir__v1__reports_examined__descriptor},
   {"archive", &sfmedir__v1__row_facts__descriptor},

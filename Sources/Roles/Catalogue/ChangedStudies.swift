@@ -27,7 +27,8 @@ struct ChangedStudies {
     for study in studies.sorted() {
       let chosen = DatabaseValue.blob(try values(ofStudy: study)?.encoded() ?? [])
       let numbers = try engine.all(
-        "SELECT number FROM series WHERE study = ? AND study_values <> ?", [.integer(study), chosen]
+        "SELECT number FROM series WHERE study = ? AND study_values <> ?",
+        [.integer(study), chosen]
       ) { $0.integer(0) }
       if numbers.isEmpty { continue }
       try engine.run(

@@ -28,7 +28,8 @@ private let englishSite = Mutex(
     #expect(stated == verdict, comment, sourceLocation: sourceLocation)
     #expect(isFound == (verdict == .affirmed), comment, sourceLocation: sourceLocation)
     #expect(
-      isAbsent == [.denied, .unmentioned].contains(verdict), comment, sourceLocation: sourceLocation)
+      isAbsent == [.denied, .unmentioned].contains(verdict), comment, sourceLocation: sourceLocation
+    )
   }
 
   private func record(_ sections: KeyValuePairs<SectionRole, String>) -> SectionedReport {

@@ -74,6 +74,9 @@ typedef struct Sfmedir__V1__WithholdRequest Sfmedir__V1__WithholdRequest;
 typedef struct Sfmedir__V1__Objections Sfmedir__V1__Objections;
 typedef struct Sfmedir__V1__GetPatientsRequest Sfmedir__V1__GetPatientsRequest;
 typedef struct Sfmedir__V1__ChangePatientsRequest Sfmedir__V1__ChangePatientsRequest;
+typedef struct Sfmedir__V1__AnnouncementRequest Sfmedir__V1__AnnouncementRequest;
+typedef struct Sfmedir__V1__AnnouncementOutcome Sfmedir__V1__AnnouncementOutcome;
+typedef struct Sfmedir__V1__AnnouncementReply Sfmedir__V1__AnnouncementReply;
 typedef struct Sfmedir__V1__HoldRequest Sfmedir__V1__HoldRequest;
 typedef struct Sfmedir__V1__DueQuestion Sfmedir__V1__DueQuestion;
 typedef struct Sfmedir__V1__RuleRequest Sfmedir__V1__RuleRequest;
@@ -90,6 +93,8 @@ typedef struct Sfmedir__V1__FileEntry Sfmedir__V1__FileEntry;
 typedef struct Sfmedir__V1__ListEntriesReply Sfmedir__V1__ListEntriesReply;
 typedef struct Sfmedir__V1__ErasureSubjects Sfmedir__V1__ErasureSubjects;
 typedef struct Sfmedir__V1__ReportText Sfmedir__V1__ReportText;
+typedef struct Sfmedir__V1__DocumentHeader Sfmedir__V1__DocumentHeader;
+typedef struct Sfmedir__V1__DocumentText Sfmedir__V1__DocumentText;
 typedef struct Sfmedir__V1__PageRequest Sfmedir__V1__PageRequest;
 typedef struct Sfmedir__V1__WaitingReportPage Sfmedir__V1__WaitingReportPage;
 typedef struct Sfmedir__V1__KeptOutPage Sfmedir__V1__KeptOutPage;
@@ -1729,6 +1734,79 @@ struct  Sfmedir__V1__ChangePatientsRequest
 
 
 /*
+ * Changes of patients by the hospital's system.
+ */
+struct  Sfmedir__V1__AnnouncementRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The id for undo, or empty (LabelRequest.command).
+   */
+  ProtobufCBinaryData command;
+  /*
+   * They apply in order; at most 1000.
+   */
+  size_t n_announcements;
+  Sfmedir__V1__PatientAnnouncement **announcements;
+  /*
+   * As in LabelRequest. They stay if that import is abandoned.
+   */
+  ProtobufCBinaryData import_id;
+};
+#define SFMEDIR__V1__ANNOUNCEMENT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__announcement_request__descriptor) \
+    , {0,NULL}, 0,NULL, {0,NULL} }
+
+
+/*
+ * What has become of one announcement. Its texts name no person.
+ */
+struct  Sfmedir__V1__AnnouncementOutcome
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__AnnouncementResult result;
+  /*
+   * Why it is refused. Nothing of it is applied then.
+   */
+  Sfmedir__V1__ItemFailure *failure;
+  /*
+   * The stored patients whom it concerns, the surviving one first.
+   */
+  size_t n_patient_ids;
+  ProtobufCBinaryData *patient_ids;
+  char *remark;
+};
+#define SFMEDIR__V1__ANNOUNCEMENT_OUTCOME__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__announcement_outcome__descriptor) \
+    , SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_UNSPECIFIED, NULL, 0,NULL, (char *)protobuf_c_empty_string }
+
+
+/*
+ * The answer to an AnnouncementRequest.
+ */
+struct  Sfmedir__V1__AnnouncementReply
+{
+  ProtobufCMessage base;
+  /*
+   * The id of the command, by which it can be undone.
+   */
+  ProtobufCBinaryData command;
+  /*
+   * One outcome for each announcement, in order.
+   */
+  size_t n_outcomes;
+  Sfmedir__V1__AnnouncementOutcome **outcomes;
+  /*
+   * The days for which undo works; 0 if nothing was committed.
+   */
+  uint32_t undo_days;
+};
+#define SFMEDIR__V1__ANNOUNCEMENT_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__announcement_reply__descriptor) \
+    , {0,NULL}, 0,NULL, 0 }
+
+
+/*
  * A request to place one legal hold for each target.
  */
 struct  Sfmedir__V1__HoldRequest
@@ -2181,6 +2259,43 @@ struct  Sfmedir__V1__ReportText
 #define SFMEDIR__V1__REPORT_TEXT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_text__descriptor) \
     , (char *)protobuf_c_empty_string }
+
+
+/*
+ * The start of a PDF file, whose bytes follow as bulk.
+ */
+struct  Sfmedir__V1__DocumentHeader
+{
+  ProtobufCMessage base;
+  /*
+   * At most 32 MiB.
+   */
+  uint32_t size_bytes;
+};
+#define SFMEDIR__V1__DOCUMENT_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__document_header__descriptor) \
+    , 0 }
+
+
+/*
+ * What a confined reader has found in a PDF file.
+ */
+struct  Sfmedir__V1__DocumentText
+{
+  ProtobufCMessage base;
+  char *text;
+  /*
+   * Whether a part could not be read.
+   */
+  protobuf_c_boolean is_partial;
+  /*
+   * Whether a heading or a watermark calls it a draft.
+   */
+  protobuf_c_boolean is_draft;
+};
+#define SFMEDIR__V1__DOCUMENT_TEXT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__document_text__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -3060,6 +3175,15 @@ void   sfmedir__v1__get_patients_request__init
 /* Sfmedir__V1__ChangePatientsRequest methods */
 void   sfmedir__v1__change_patients_request__init
                      (Sfmedir__V1__ChangePatientsRequest         *message);
+/* Sfmedir__V1__AnnouncementRequest methods */
+void   sfmedir__v1__announcement_request__init
+                     (Sfmedir__V1__AnnouncementRequest         *message);
+/* Sfmedir__V1__AnnouncementOutcome methods */
+void   sfmedir__v1__announcement_outcome__init
+                     (Sfmedir__V1__AnnouncementOutcome         *message);
+/* Sfmedir__V1__AnnouncementReply methods */
+void   sfmedir__v1__announcement_reply__init
+                     (Sfmedir__V1__AnnouncementReply         *message);
 /* Sfmedir__V1__HoldRequest methods */
 void   sfmedir__v1__hold_request__init
                      (Sfmedir__V1__HoldRequest         *message);
@@ -3108,6 +3232,12 @@ void   sfmedir__v1__erasure_subjects__init
 /* Sfmedir__V1__ReportText methods */
 void   sfmedir__v1__report_text__init
                      (Sfmedir__V1__ReportText         *message);
+/* Sfmedir__V1__DocumentHeader methods */
+void   sfmedir__v1__document_header__init
+                     (Sfmedir__V1__DocumentHeader         *message);
+/* Sfmedir__V1__DocumentText methods */
+void   sfmedir__v1__document_text__init
+                     (Sfmedir__V1__DocumentText         *message);
 /* Sfmedir__V1__PageRequest methods */
 void   sfmedir__v1__page_request__init
                      (Sfmedir__V1__PageRequest         *message);
@@ -3238,6 +3368,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descripto
 extern const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_patients_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_patients_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__announcement_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__announcement_outcome__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__announcement_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__hold_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__due_question__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__rule_request__descriptor;
@@ -3254,6 +3387,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_subjects__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__report_text__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__document_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__document_text__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__page_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_report_page__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__kept_out_page__descriptor;

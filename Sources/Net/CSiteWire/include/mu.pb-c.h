@@ -28,6 +28,8 @@ typedef struct Sfmedir__V1__FilterCount Sfmedir__V1__FilterCount;
 typedef struct Sfmedir__V1__FilterCounts Sfmedir__V1__FilterCounts;
 typedef struct Sfmedir__V1__SliceFeatures Sfmedir__V1__SliceFeatures;
 typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
+typedef struct Sfmedir__V1__JoinedReport Sfmedir__V1__JoinedReport;
+typedef struct Sfmedir__V1__StudyValues Sfmedir__V1__StudyValues;
 typedef struct Sfmedir__V1__ApartSeries Sfmedir__V1__ApartSeries;
 typedef struct Sfmedir__V1__ApartCounts Sfmedir__V1__ApartCounts;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
@@ -448,10 +450,82 @@ struct  Sfmedir__V1__SeriesEntry
    * Only from ListPriors.
    */
   Sfmedir__V1__LevelMatch *level;
+  /*
+   * The values of the study, which count instead of those in `central`. Absent if its files agree.
+   */
+  Sfmedir__V1__StudyValues *study;
+  /*
+   * The reports that the label `report` joins, in its order.
+   */
+  size_t n_reports;
+  Sfmedir__V1__JoinedReport **reports;
+  /*
+   * For each of `clauses`: whether only a draft has it.
+   */
+  size_t n_clause_drafts;
+  protobuf_c_boolean *clause_drafts;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, NULL, NULL }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, NULL, NULL, NULL, 0,NULL, 0,NULL }
+
+
+/*
+ * One of the reports in the label `report` of a SeriesEntry.
+ */
+struct  Sfmedir__V1__JoinedReport
+{
+  ProtobufCMessage base;
+  /*
+   * Its edition, with the sections that its headings show too.
+   */
+  Sfmedir__V1__ReportEdition *edition;
+  /*
+   * The offset of its text in the label's value, in bytes.
+   */
+  uint32_t start;
+  /*
+   * The size of its text there, in bytes.
+   */
+  uint32_t size;
+  /*
+   * Whether it is a label of the patient, and not of this study.
+   */
+  protobuf_c_boolean is_of_patient;
+};
+#define SFMEDIR__V1__JOINED_REPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__joined_report__descriptor) \
+    , NULL, 0, 0, 0 }
+
+
+/*
+ * The values of a study (docs/reference/filters.md#the-values-of-a-study).
+ */
+struct  Sfmedir__V1__StudyValues
+{
+  ProtobufCMessage base;
+  /*
+   * Study Date, as YYYYMMDD.
+   */
+  char *date;
+  char *time;
+  char *description;
+  char *accession;
+  /*
+   * DICOM's Study ID.
+   */
+  char *study_id;
+  char *referring_physician;
+  /*
+   * The patient's age as in DICOM, for example "054Y".
+   */
+  char *age;
+  size_t n_institutions;
+  char **institutions;
+};
+#define SFMEDIR__V1__STUDY_VALUES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__study_values__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -1695,6 +1769,12 @@ void   sfmedir__v1__slice_features__init
 /* Sfmedir__V1__SeriesEntry methods */
 void   sfmedir__v1__series_entry__init
                      (Sfmedir__V1__SeriesEntry         *message);
+/* Sfmedir__V1__JoinedReport methods */
+void   sfmedir__v1__joined_report__init
+                     (Sfmedir__V1__JoinedReport         *message);
+/* Sfmedir__V1__StudyValues methods */
+void   sfmedir__v1__study_values__init
+                     (Sfmedir__V1__StudyValues         *message);
 /* Sfmedir__V1__ApartSeries methods */
 void   sfmedir__v1__apart_series__init
                      (Sfmedir__V1__ApartSeries         *message);
@@ -1823,6 +1903,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__filter_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__joined_report__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__study_values__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_series__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__apart_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;

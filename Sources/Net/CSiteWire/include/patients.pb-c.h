@@ -14,7 +14,12 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Sfmedir__V1__PatientAlias Sfmedir__V1__PatientAlias;
 typedef struct Sfmedir__V1__PatientDoubt Sfmedir__V1__PatientDoubt;
+typedef struct Sfmedir__V1__DoubtedChange Sfmedir__V1__DoubtedChange;
 typedef struct Sfmedir__V1__PatientRecord Sfmedir__V1__PatientRecord;
+typedef struct Sfmedir__V1__PatientNumber Sfmedir__V1__PatientNumber;
+typedef struct Sfmedir__V1__PatientAnnouncement Sfmedir__V1__PatientAnnouncement;
+typedef struct Sfmedir__V1__AnnouncementLog Sfmedir__V1__AnnouncementLog;
+typedef struct Sfmedir__V1__WaitingAnnouncement Sfmedir__V1__WaitingAnnouncement;
 typedef struct Sfmedir__V1__PatientStudy Sfmedir__V1__PatientStudy;
 typedef struct Sfmedir__V1__PatientReport Sfmedir__V1__PatientReport;
 typedef struct Sfmedir__V1__StudyDoubt Sfmedir__V1__StudyDoubt;
@@ -49,9 +54,71 @@ typedef enum _Sfmedir__V1__DoubtReason {
   /*
    * A correction has moved a study from one patient to the other, and nothing tells them apart.
    */
-  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_CORRECTED = 5
+  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_CORRECTED = 5,
+  /*
+   * The hospital's system has announced a merge, but birth dates, sexes or given names conflict.
+   */
+  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_ANNOUNCED_CONFLICT = 220,
+  /*
+   * It has announced another name together with another birth date.
+   */
+  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_ANNOUNCED_VALUES = 221,
+  /*
+   * It has given a patient the Patient ID of another one.
+   */
+  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_ANNOUNCED_NUMBER = 222,
+  /*
+   * It has announced a merge that contradicts an earlier decision.
+   */
+  SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_ANNOUNCED_REVERSAL = 223
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__DOUBT_REASON)
 } Sfmedir__V1__DoubtReason;
+/*
+ * What the hospital's system says has happened to a patient.
+ */
+typedef enum _Sfmedir__V1__AnnouncementKind {
+  SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_UNSPECIFIED = 0,
+  /*
+   * The patient has these values now (A08, A31).
+   */
+  SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_UPDATE = 1,
+  /*
+   * The patient has another Patient ID (A47).
+   */
+  SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_RENUMBER = 2,
+  /*
+   * Two patients are one person (A40).
+   */
+  SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_MERGE = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ANNOUNCEMENT_KIND)
+} Sfmedir__V1__AnnouncementKind;
+/*
+ * What has become of an announcement.
+ */
+typedef enum _Sfmedir__V1__AnnouncementResult {
+  /*
+   * It is refused.
+   */
+  SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_UNSPECIFIED = 0,
+  SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_APPLIED = 1,
+  /*
+   * It is repeated or outdated, or says nothing new.
+   */
+  SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_UNCHANGED = 2,
+  /*
+   * It is kept until one of its patients has pictures.
+   */
+  SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_WAITING = 3,
+  /*
+   * Staff must decide.
+   */
+  SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_DOUBTED = 4,
+  /*
+   * Its patient has no pictures, or was erased. Nothing of it is kept.
+   */
+  SFMEDIR__V1__ANNOUNCEMENT_RESULT__ANNOUNCEMENT_RESULT_IGNORED = 5
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ANNOUNCEMENT_RESULT)
+} Sfmedir__V1__AnnouncementResult;
 /*
  * Why it is in doubt whose a study is, or what belongs to it.
  */
@@ -124,10 +191,15 @@ struct  Sfmedir__V1__PatientAlias
    * patient, but no erasure follows it.
    */
   protobuf_c_boolean is_unconfirmed;
+  /*
+   * Whether the hospital's system has said that these values are, or were, the patient's. No file
+   * changes them then.
+   */
+  protobuf_c_boolean is_announced;
 };
 #define SFMEDIR__V1__PATIENT_ALIAS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_alias__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -146,10 +218,35 @@ struct  Sfmedir__V1__PatientDoubt
    */
   size_t n_study_ids;
   ProtobufCBinaryData *study_ids;
+  /*
+   * For an announced merge: the values that the person would get.
+   */
+  Sfmedir__V1__PatientAlias *announced;
 };
 #define SFMEDIR__V1__PATIENT_DOUBT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_doubt__descriptor) \
-    , SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_UNSPECIFIED, {0,NULL}, 0,NULL }
+    , SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_UNSPECIFIED, {0,NULL}, 0,NULL, NULL }
+
+
+/*
+ * A change of one patient that the hospital's system has announced, and that waits for staff.
+ */
+struct  Sfmedir__V1__DoubtedChange
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__DoubtReason reason;
+  /*
+   * The values that the patient would get.
+   */
+  Sfmedir__V1__PatientAlias *present;
+  /*
+   * A former Patient ID that the patient would get, if any.
+   */
+  Sfmedir__V1__PatientAlias *former;
+};
+#define SFMEDIR__V1__DOUBTED_CHANGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__doubted_change__descriptor) \
+    , SFMEDIR__V1__DOUBT_REASON__DOUBT_REASON_UNSPECIFIED, NULL, NULL }
 
 
 /*
@@ -179,10 +276,130 @@ struct  Sfmedir__V1__PatientRecord
    */
   size_t n_former_ids;
   ProtobufCBinaryData *former_ids;
+  Sfmedir__V1__DoubtedChange *doubted_change;
+  /*
+   * Digests of the changes that staff have rejected.
+   */
+  size_t n_rejected_changes;
+  ProtobufCBinaryData *rejected_changes;
 };
 #define SFMEDIR__V1__PATIENT_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_record__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0,NULL, NULL, 0,NULL }
+
+
+/*
+ * A Patient ID with the authority that has issued it.
+ */
+struct  Sfmedir__V1__PatientNumber
+{
+  ProtobufCMessage base;
+  char *id;
+  /*
+   * Empty if it is unknown.
+   */
+  char *issuer;
+};
+#define SFMEDIR__V1__PATIENT_NUMBER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_number__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * One change of a patient by the hospital's system (docs/use/patients.md#announcements).
+ */
+struct  Sfmedir__V1__PatientAnnouncement
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__AnnouncementKind kind;
+  /*
+   * The ids that the patient has afterwards (PID-3), the main one first; at most 16.
+   */
+  size_t n_numbers;
+  Sfmedir__V1__PatientNumber **numbers;
+  /*
+   * The ids that end (MRG-1), the main one first; at most 16. An update has none.
+   */
+  size_t n_former_numbers;
+  Sfmedir__V1__PatientNumber **former_numbers;
+  /*
+   * The values as in PatientAlias. An empty one is not stated, and stays unless it is deleted.
+   */
+  char *name;
+  char *birth_date;
+  char *sex;
+  protobuf_c_boolean deletes_name;
+  protobuf_c_boolean deletes_birth_date;
+  protobuf_c_boolean deletes_sex;
+  /*
+   * The name under the former id (MRG-7), or empty.
+   */
+  char *former_name;
+  /*
+   * The time of the event, or 0 if it is unknown.
+   */
+  uint64_t happened_at_milliseconds;
+  /*
+   * At most 32 bytes that are equal if the message is repeated.
+   */
+  ProtobufCBinaryData digest;
+};
+#define SFMEDIR__V1__PATIENT_ANNOUNCEMENT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__patient_announcement__descriptor) \
+    , SFMEDIR__V1__ANNOUNCEMENT_KIND__ANNOUNCEMENT_KIND_UNSPECIFIED, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+
+
+/*
+ * The value of the typed row by which repeated and outdated announcements about a patient are
+ * recognised (docs/formats/rows.md#announcements). No undo changes it.
+ */
+struct  Sfmedir__V1__AnnouncementLog
+{
+  ProtobufCMessage base;
+  /*
+   * The time of the latest announcement.
+   */
+  uint64_t values_at_milliseconds;
+  /*
+   * The time of the latest merge or change of id.
+   */
+  uint64_t number_at_milliseconds;
+  /*
+   * The digests of the updates with the latest time.
+   */
+  size_t n_latest;
+  ProtobufCBinaryData *latest;
+  /*
+   * The digests of merges, changes of id, and undated updates.
+   */
+  size_t n_others;
+  ProtobufCBinaryData *others;
+};
+#define SFMEDIR__V1__ANNOUNCEMENT_LOG__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__announcement_log__descriptor) \
+    , 0, 0, 0,NULL, 0,NULL }
+
+
+/*
+ * The value of the typed row of a merge or a change of id whose patients have no pictures yet.
+ */
+struct  Sfmedir__V1__WaitingAnnouncement
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__PatientAnnouncement *announcement;
+  uint64_t received_at_milliseconds;
+  /*
+   * The place in its request, which orders announcements of one time.
+   */
+  uint32_t position;
+  /*
+   * The time of the announcement that has stated the values.
+   */
+  uint64_t values_at_milliseconds;
+};
+#define SFMEDIR__V1__WAITING_ANNOUNCEMENT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__waiting_announcement__descriptor) \
+    , NULL, 0, 0, 0 }
 
 
 /*
@@ -334,9 +551,24 @@ void   sfmedir__v1__patient_alias__init
 /* Sfmedir__V1__PatientDoubt methods */
 void   sfmedir__v1__patient_doubt__init
                      (Sfmedir__V1__PatientDoubt         *message);
+/* Sfmedir__V1__DoubtedChange methods */
+void   sfmedir__v1__doubted_change__init
+                     (Sfmedir__V1__DoubtedChange         *message);
 /* Sfmedir__V1__PatientRecord methods */
 void   sfmedir__v1__patient_record__init
                      (Sfmedir__V1__PatientRecord         *message);
+/* Sfmedir__V1__PatientNumber methods */
+void   sfmedir__v1__patient_number__init
+                     (Sfmedir__V1__PatientNumber         *message);
+/* Sfmedir__V1__PatientAnnouncement methods */
+void   sfmedir__v1__patient_announcement__init
+                     (Sfmedir__V1__PatientAnnouncement         *message);
+/* Sfmedir__V1__AnnouncementLog methods */
+void   sfmedir__v1__announcement_log__init
+                     (Sfmedir__V1__AnnouncementLog         *message);
+/* Sfmedir__V1__WaitingAnnouncement methods */
+void   sfmedir__v1__waiting_announcement__init
+                     (Sfmedir__V1__WaitingAnnouncement         *message);
 /* Sfmedir__V1__PatientStudy methods */
 void   sfmedir__v1__patient_study__init
                      (Sfmedir__V1__PatientStudy         *message);
@@ -358,11 +590,18 @@ void   sfmedir__v1__lists_followed__init
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__doubt_reason__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__announcement_kind__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__announcement_result__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__study_doubt_reason__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__misnaming__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_alias__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_doubt__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__doubted_change__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_record__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__patient_number__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__patient_announcement__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__announcement_log__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_announcement__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_study__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_report__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__study_doubt__descriptor;

@@ -58,7 +58,11 @@ typedef enum _Sfmedir__V1__FrameChoice {
    * Returns the samples of the listed DICOM frames as bulk: pixel by pixel, little endian, and
    * colour as RGB.
    */
-  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_SAMPLES = 5
+  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_SAMPLES = 5,
+  /*
+   * Reads the text of the bulk, which is a PDF file.
+   */
+  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_DOCUMENT = 6
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FRAME_CHOICE)
 } Sfmedir__V1__FrameChoice;
 /*
@@ -367,13 +371,21 @@ struct  Sfmedir__V1__ReaderReply
    */
   protobuf_c_boolean is_damaged;
   /*
-   * The text of a PDF in a DICOM file. Only the choice INDEXED returns it.
+   * The text of a PDF in a DICOM file. Only the choices INDEXED and DOCUMENT return it.
    */
   char *document_text;
+  /*
+   * Whether a part of that PDF could not be read.
+   */
+  protobuf_c_boolean is_document_partial;
+  /*
+   * Whether a heading or a watermark calls that PDF a draft.
+   */
+  protobuf_c_boolean is_document_draft;
 };
 #define SFMEDIR__V1__READER_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*

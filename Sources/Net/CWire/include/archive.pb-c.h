@@ -16,6 +16,7 @@ typedef struct Sfmedir__V1__SubjectCounts Sfmedir__V1__SubjectCounts;
 typedef struct Sfmedir__V1__PictureRegion Sfmedir__V1__PictureRegion;
 typedef struct Sfmedir__V1__Label Sfmedir__V1__Label;
 typedef struct Sfmedir__V1__ReportEdition Sfmedir__V1__ReportEdition;
+typedef struct Sfmedir__V1__ReportSection Sfmedir__V1__ReportSection;
 typedef struct Sfmedir__V1__ReportPart Sfmedir__V1__ReportPart;
 typedef struct Sfmedir__V1__ReportsExamined Sfmedir__V1__ReportsExamined;
 typedef struct Sfmedir__V1__RowFacts Sfmedir__V1__RowFacts;
@@ -61,11 +62,25 @@ typedef enum _Sfmedir__V1__ReportStatus {
    */
   SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_WITHDRAWN = 4,
   /*
-   * The text was read from the file that has the label, a structured report or a PDF.
+   * Formats 1 and 2: the text was read from the file that has the label, but its status was not.
    */
   SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_OF_FILE = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__REPORT_STATUS)
 } Sfmedir__V1__ReportStatus;
+/*
+ * What a section of a report tells.
+ */
+typedef enum _Sfmedir__V1__ReportRole {
+  /*
+   * The source does not say, so the headings in the text decide.
+   */
+  SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_UNSPECIFIED = 0,
+  SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_HISTORY = 1,
+  SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_TECHNIQUE = 2,
+  SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_FINDINGS = 3,
+  SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_IMPRESSION = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__REPORT_ROLE)
+} Sfmedir__V1__ReportRole;
 /*
  * The kinds of rows. The kind determines what the id of a row names (docs/formats/rows.md).
  */
@@ -275,13 +290,48 @@ struct  Sfmedir__V1__ReportEdition
   size_t n_replaces;
   char **replaces;
   /*
-   * For the text of a file: whether the label lacks its end.
+   * Whether a part of the report is cut off, or could not be read.
    */
   protobuf_c_boolean is_partial;
+  /*
+   * Whether the text was read from the file that has the label, a structured report or a PDF. An
+   * unspecified status then means that the file states none.
+   */
+  protobuf_c_boolean is_of_file;
+  /*
+   * The sections whose roles the source states, in their order; at most 32.
+   */
+  size_t n_sections;
+  Sfmedir__V1__ReportSection **sections;
+  /*
+   * The language that the source states, as in ISO 639-1, or empty.
+   */
+  char *language;
+  /*
+   * The administrator's name for the system that has sent the report, or empty.
+   */
+  char *sender;
 };
 #define SFMEDIR__V1__REPORT_EDITION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_edition__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED, 0,NULL, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED, 0,NULL, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A part of a report's text, which ends where the next one starts.
+ */
+struct  Sfmedir__V1__ReportSection
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ReportRole role;
+  /*
+   * The offset of its first byte in the whole text.
+   */
+  uint32_t start;
+};
+#define SFMEDIR__V1__REPORT_SECTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_section__descriptor) \
+    , SFMEDIR__V1__REPORT_ROLE__REPORT_ROLE_UNSPECIFIED, 0 }
 
 
 /*
@@ -860,6 +910,9 @@ void   sfmedir__v1__label__init
 /* Sfmedir__V1__ReportEdition methods */
 void   sfmedir__v1__report_edition__init
                      (Sfmedir__V1__ReportEdition         *message);
+/* Sfmedir__V1__ReportSection methods */
+void   sfmedir__v1__report_section__init
+                     (Sfmedir__V1__ReportSection         *message);
 /* Sfmedir__V1__ReportPart methods */
 void   sfmedir__v1__report_part__init
                      (Sfmedir__V1__ReportPart         *message);
@@ -912,6 +965,7 @@ void   sfmedir__v1__object_record__init
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__subject_level__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__report_status__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__report_role__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__row_kind__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__row_effect__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__row_action__descriptor;
@@ -919,6 +973,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__subject_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__report_section__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__report_part__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reports_examined__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__row_facts__descriptor;

@@ -120,17 +120,26 @@ public struct ReportEdition: WireMessage, Equatable {
   public var status: ReportStatus = ReportStatus(rawValue: 0)
   public var replaces: [String] = []
   public var isPartial: Bool = false
+  public var isOfFile: Bool = false
+  public var sections: [ReportSection] = []
+  public var language: String = ""
+  public var sender: String = ""
 
   public init() {}
   public init(
     id: String = "", date: String = "", status: ReportStatus = ReportStatus(rawValue: 0),
-    replaces: [String] = [], isPartial: Bool = false
+    replaces: [String] = [], isPartial: Bool = false, isOfFile: Bool = false,
+    sections: [ReportSection] = [], language: String = "", sender: String = ""
   ) {
     self.id = id
     self.date = date
     self.status = status
     self.replaces = replaces
     self.isPartial = isPartial
+    self.isOfFile = isOfFile
+    self.sections = sections
+    self.language = language
+    self.sender = sender
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportEdition>) { sfmedir__v1__report_edition__init(c) }
@@ -140,6 +149,40 @@ public struct ReportEdition: WireMessage, Equatable {
     try a.copy(&status, &c.status)
     try a.copy(&replaces, &c.replaces, &c.n_replaces)
     try a.copy(&isPartial, &c.is_partial)
+    try a.copy(&isOfFile, &c.is_of_file)
+    try a.copy(&sections, &c.sections, &c.n_sections)
+    try a.copy(&language, &c.language)
+    try a.copy(&sender, &c.sender)
+  }
+}
+
+public struct ReportRole: WireEnum {
+  public typealias Wire = Sfmedir__V1__ReportRole
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = ReportRole(rawValue: 0)
+  public static let history = ReportRole(rawValue: 1)
+  public static let technique = ReportRole(rawValue: 2)
+  public static let findings = ReportRole(rawValue: 3)
+  public static let impression = ReportRole(rawValue: 4)
+}
+
+public struct ReportSection: WireMessage, Equatable {
+  public var role: ReportRole = ReportRole(rawValue: 0)
+  public var start: UInt32 = 0
+
+  public init() {}
+  public init(
+    role: ReportRole = ReportRole(rawValue: 0), start: UInt32 = 0
+  ) {
+    self.role = role
+    self.start = start
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportSection>) { sfmedir__v1__report_section__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReportSection, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&role, &c.role)
+    try a.copy(&start, &c.start)
   }
 }
 

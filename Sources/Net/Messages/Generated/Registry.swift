@@ -45,6 +45,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   PictureRegion.self,
   Label.self,
   ReportEdition.self,
+  ReportSection.self,
   ReportPart.self,
   ReportsExamined.self,
   RowFacts.self,

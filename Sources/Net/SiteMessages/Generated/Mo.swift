@@ -1609,6 +1609,88 @@ public struct ChangePatientsRequest: WireMessage, Equatable {
   }
 }
 
+public struct AnnouncementRequest: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var announcements: [PatientAnnouncement] = []
+  public var importID: [UInt8] = []
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], announcements: [PatientAnnouncement] = [], importID: [UInt8] = []
+  ) {
+    self.command = command
+    self.announcements = announcements
+    self.importID = importID
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AnnouncementRequest>) { sfmedir__v1__announcement_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AnnouncementRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&announcements, &c.announcements, &c.n_announcements)
+    try a.copy(&importID, &c.import_id)
+  }
+}
+
+public struct AnnouncementResult: WireEnum {
+  public typealias Wire = Sfmedir__V1__AnnouncementResult
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = AnnouncementResult(rawValue: 0)
+  public static let applied = AnnouncementResult(rawValue: 1)
+  public static let unchanged = AnnouncementResult(rawValue: 2)
+  public static let waiting = AnnouncementResult(rawValue: 3)
+  public static let doubted = AnnouncementResult(rawValue: 4)
+  public static let ignored = AnnouncementResult(rawValue: 5)
+}
+
+public struct AnnouncementOutcome: WireMessage, Equatable {
+  public var result: AnnouncementResult = AnnouncementResult(rawValue: 0)
+  public var failure: ItemFailure?
+  public var patientIDs: [[UInt8]] = []
+  public var remark: String = ""
+
+  public init() {}
+  public init(
+    result: AnnouncementResult = AnnouncementResult(rawValue: 0), failure: ItemFailure? = nil,
+    patientIDs: [[UInt8]] = [], remark: String = ""
+  ) {
+    self.result = result
+    self.failure = failure
+    self.patientIDs = patientIDs
+    self.remark = remark
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AnnouncementOutcome>) { sfmedir__v1__announcement_outcome__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AnnouncementOutcome, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&result, &c.result)
+    try a.copy(&failure, &c.failure)
+    try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
+    try a.copy(&remark, &c.remark)
+  }
+}
+
+public struct AnnouncementReply: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var outcomes: [AnnouncementOutcome] = []
+  public var undoDays: UInt32 = 0
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], outcomes: [AnnouncementOutcome] = [], undoDays: UInt32 = 0
+  ) {
+    self.command = command
+    self.outcomes = outcomes
+    self.undoDays = undoDays
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AnnouncementReply>) { sfmedir__v1__announcement_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AnnouncementReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&outcomes, &c.outcomes, &c.n_outcomes)
+    try a.copy(&undoDays, &c.undo_days)
+  }
+}
+
 public struct HoldRequest: WireMessage, Equatable {
   public var targets: [SubjectTarget] = []
   public var reason: String = ""
@@ -2068,6 +2150,44 @@ public struct ReportText: WireMessage, Equatable {
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportText>) { sfmedir__v1__report_text__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ReportText, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&text, &c.text)
+  }
+}
+
+public struct DocumentHeader: WireMessage, Equatable {
+  public var sizeBytes: UInt32 = 0
+
+  public init() {}
+  public init(
+    sizeBytes: UInt32 = 0
+  ) {
+    self.sizeBytes = sizeBytes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DocumentHeader>) { sfmedir__v1__document_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DocumentHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sizeBytes, &c.size_bytes)
+  }
+}
+
+public struct DocumentText: WireMessage, Equatable {
+  public var text: String = ""
+  public var isPartial: Bool = false
+  public var isDraft: Bool = false
+
+  public init() {}
+  public init(
+    text: String = "", isPartial: Bool = false, isDraft: Bool = false
+  ) {
+    self.text = text
+    self.isPartial = isPartial
+    self.isDraft = isDraft
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DocumentText>) { sfmedir__v1__document_text__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DocumentText, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&text, &c.text)
+    try a.copy(&isPartial, &c.is_partial)
+    try a.copy(&isDraft, &c.is_draft)
   }
 }
 
@@ -2880,6 +3000,14 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/AcceptStatements", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let rejectStatements = Method<ChangePatientsRequest, ChangeReply>(
     "sfmedir.v1.ImageOwner/RejectStatements", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let announcePatients = Method<AnnouncementRequest, AnnouncementReply>(
+    "sfmedir.v1.ImageOwner/AnnouncePatients", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let previewAnnouncements = Method<AnnouncementRequest, AnnouncementReply>(
+    "sfmedir.v1.ImageOwner/PreviewAnnouncements", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let acceptAnnouncements = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/AcceptAnnouncements", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let rejectAnnouncements = Method<ChangePatientsRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/RejectAnnouncements", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let readWaitingStatements = Method<SubjectTarget, ReportText>(
     "sfmedir.v1.ImageOwner/ReadWaitingStatements", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listReviewGroups = Method<ReviewLimit, ReviewReply>(
@@ -2928,6 +3056,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/AbandonLabelImport", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let readReport = Method<Label, ReportText>(
     "sfmedir.v1.ImageOwner/ReadReport", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let readDocument = Method<DocumentHeader, DocumentText>(
+    "sfmedir.v1.ImageOwner/ReadDocument", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let listWaitingReports = Method<PageRequest, WaitingReportPage>(
     "sfmedir.v1.ImageOwner/ListWaitingReports", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let history = Method<ChangeSelection, HistoryReply>(

@@ -265,13 +265,17 @@ public struct SeriesEntry: WireMessage, Equatable {
   public var clauseVerdicts: [String] = []
   public var priors: PriorChoice?
   public var level: LevelMatch?
+  public var reports: [JoinedReport] = []
+  public var clauseDrafts: [Bool] = []
+  public var study: StudyValues?
 
   public init() {}
   public init(
     central: FileEntry? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
     labels: [Label] = [], collections: [String] = [], clauses: [String] = [],
     searchedLiterally: Bool = false, features: [SliceFeatures] = [], clauseVerdicts: [String] = [],
-    priors: PriorChoice? = nil, level: LevelMatch? = nil
+    priors: PriorChoice? = nil, level: LevelMatch? = nil, reports: [JoinedReport] = [],
+    clauseDrafts: [Bool] = [], study: StudyValues? = nil
   ) {
     self.central = central
     self.files = files
@@ -285,6 +289,9 @@ public struct SeriesEntry: WireMessage, Equatable {
     self.clauseVerdicts = clauseVerdicts
     self.priors = priors
     self.level = level
+    self.reports = reports
+    self.clauseDrafts = clauseDrafts
+    self.study = study
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesEntry>) { sfmedir__v1__series_entry__init(c) }
@@ -301,6 +308,73 @@ public struct SeriesEntry: WireMessage, Equatable {
     try a.copy(&clauseVerdicts, &c.clause_verdicts, &c.n_clause_verdicts)
     try a.copy(&priors, &c.priors)
     try a.copy(&level, &c.level)
+    try a.copy(&reports, &c.reports, &c.n_reports)
+    try a.copy(&clauseDrafts, &c.clause_drafts, &c.n_clause_drafts)
+    try a.copy(&study, &c.study)
+  }
+}
+
+public struct JoinedReport: WireMessage, Equatable {
+  public var edition: ReportEdition?
+  public var start: UInt32 = 0
+  public var size: UInt32 = 0
+  public var isOfPatient: Bool = false
+
+  public init() {}
+  public init(
+    edition: ReportEdition? = nil, start: UInt32 = 0, size: UInt32 = 0, isOfPatient: Bool = false
+  ) {
+    self.edition = edition
+    self.start = start
+    self.size = size
+    self.isOfPatient = isOfPatient
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__JoinedReport>) { sfmedir__v1__joined_report__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__JoinedReport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&edition, &c.edition)
+    try a.copy(&start, &c.start)
+    try a.copy(&size, &c.size)
+    try a.copy(&isOfPatient, &c.is_of_patient)
+  }
+}
+
+public struct StudyValues: WireMessage, Equatable {
+  public var date: String = ""
+  public var time: String = ""
+  public var description: String = ""
+  public var accession: String = ""
+  public var studyID: String = ""
+  public var referringPhysician: String = ""
+  public var age: String = ""
+  public var institutions: [String] = []
+
+  public init() {}
+  public init(
+    date: String = "", time: String = "", description: String = "", accession: String = "",
+    studyID: String = "", referringPhysician: String = "", age: String = "",
+    institutions: [String] = []
+  ) {
+    self.date = date
+    self.time = time
+    self.description = description
+    self.accession = accession
+    self.studyID = studyID
+    self.referringPhysician = referringPhysician
+    self.age = age
+    self.institutions = institutions
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StudyValues>) { sfmedir__v1__study_values__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StudyValues, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&date, &c.date)
+    try a.copy(&time, &c.time)
+    try a.copy(&description, &c.description)
+    try a.copy(&accession, &c.accession)
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&referringPhysician, &c.referring_physician)
+    try a.copy(&age, &c.age)
+    try a.copy(&institutions, &c.institutions, &c.n_institutions)
   }
 }
 

@@ -10,11 +10,12 @@ public struct PatientAlias: WireMessage, Equatable {
   public var name: String = ""
   public var sex: String = ""
   public var isUnconfirmed: Bool = false
+  public var isAnnounced: Bool = false
 
   public init() {}
   public init(
     issuer: String = "", id: String = "", birthDate: String = "", name: String = "",
-    sex: String = "", isUnconfirmed: Bool = false
+    sex: String = "", isUnconfirmed: Bool = false, isAnnounced: Bool = false
   ) {
     self.issuer = issuer
     self.id = id
@@ -22,6 +23,7 @@ public struct PatientAlias: WireMessage, Equatable {
     self.name = name
     self.sex = sex
     self.isUnconfirmed = isUnconfirmed
+    self.isAnnounced = isAnnounced
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientAlias>) { sfmedir__v1__patient_alias__init(c) }
@@ -32,6 +34,7 @@ public struct PatientAlias: WireMessage, Equatable {
     try a.copy(&name, &c.name)
     try a.copy(&sex, &c.sex)
     try a.copy(&isUnconfirmed, &c.is_unconfirmed)
+    try a.copy(&isAnnounced, &c.is_announced)
   }
 }
 
@@ -45,21 +48,27 @@ public struct DoubtReason: WireEnum {
   public static let sameName = DoubtReason(rawValue: 3)
   public static let mixed = DoubtReason(rawValue: 4)
   public static let corrected = DoubtReason(rawValue: 5)
+  public static let announcedConflict = DoubtReason(rawValue: 220)
+  public static let announcedValues = DoubtReason(rawValue: 221)
+  public static let announcedNumber = DoubtReason(rawValue: 222)
+  public static let announcedReversal = DoubtReason(rawValue: 223)
 }
 
 public struct PatientDoubt: WireMessage, Equatable {
   public var reason: DoubtReason = DoubtReason(rawValue: 0)
   public var otherPatient: [UInt8] = []
   public var studyIDs: [[UInt8]] = []
+  public var announced: PatientAlias?
 
   public init() {}
   public init(
     reason: DoubtReason = DoubtReason(rawValue: 0), otherPatient: [UInt8] = [],
-    studyIDs: [[UInt8]] = []
+    studyIDs: [[UInt8]] = [], announced: PatientAlias? = nil
   ) {
     self.reason = reason
     self.otherPatient = otherPatient
     self.studyIDs = studyIDs
+    self.announced = announced
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientDoubt>) { sfmedir__v1__patient_doubt__init(c) }
@@ -67,6 +76,30 @@ public struct PatientDoubt: WireMessage, Equatable {
     try a.copy(&reason, &c.reason)
     try a.copy(&otherPatient, &c.other_patient)
     try a.copy(&studyIDs, &c.study_ids, &c.n_study_ids)
+    try a.copy(&announced, &c.announced)
+  }
+}
+
+public struct DoubtedChange: WireMessage, Equatable {
+  public var reason: DoubtReason = DoubtReason(rawValue: 0)
+  public var present: PatientAlias?
+  public var former: PatientAlias?
+
+  public init() {}
+  public init(
+    reason: DoubtReason = DoubtReason(rawValue: 0), present: PatientAlias? = nil,
+    former: PatientAlias? = nil
+  ) {
+    self.reason = reason
+    self.present = present
+    self.former = former
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DoubtedChange>) { sfmedir__v1__doubted_change__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DoubtedChange, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reason, &c.reason)
+    try a.copy(&present, &c.present)
+    try a.copy(&former, &c.former)
   }
 }
 
@@ -76,17 +109,22 @@ public struct PatientRecord: WireMessage, Equatable {
   public var strangers: [[UInt8]] = []
   public var mergedInto: [UInt8] = []
   public var formerIDs: [[UInt8]] = []
+  public var doubtedChange: DoubtedChange?
+  public var rejectedChanges: [[UInt8]] = []
 
   public init() {}
   public init(
     aliases: [PatientAlias] = [], doubts: [PatientDoubt] = [], strangers: [[UInt8]] = [],
-    mergedInto: [UInt8] = [], formerIDs: [[UInt8]] = []
+    mergedInto: [UInt8] = [], formerIDs: [[UInt8]] = [], doubtedChange: DoubtedChange? = nil,
+    rejectedChanges: [[UInt8]] = []
   ) {
     self.aliases = aliases
     self.doubts = doubts
     self.strangers = strangers
     self.mergedInto = mergedInto
     self.formerIDs = formerIDs
+    self.doubtedChange = doubtedChange
+    self.rejectedChanges = rejectedChanges
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientRecord>) { sfmedir__v1__patient_record__init(c) }
@@ -96,6 +134,142 @@ public struct PatientRecord: WireMessage, Equatable {
     try a.copy(&strangers, &c.strangers, &c.n_strangers)
     try a.copy(&mergedInto, &c.merged_into)
     try a.copy(&formerIDs, &c.former_ids, &c.n_former_ids)
+    try a.copy(&doubtedChange, &c.doubted_change)
+    try a.copy(&rejectedChanges, &c.rejected_changes, &c.n_rejected_changes)
+  }
+}
+
+public struct PatientNumber: WireMessage, Equatable {
+  public var id: String = ""
+  public var issuer: String = ""
+
+  public init() {}
+  public init(
+    id: String = "", issuer: String = ""
+  ) {
+    self.id = id
+    self.issuer = issuer
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientNumber>) { sfmedir__v1__patient_number__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PatientNumber, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&id, &c.id)
+    try a.copy(&issuer, &c.issuer)
+  }
+}
+
+public struct AnnouncementKind: WireEnum {
+  public typealias Wire = Sfmedir__V1__AnnouncementKind
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = AnnouncementKind(rawValue: 0)
+  public static let update = AnnouncementKind(rawValue: 1)
+  public static let renumber = AnnouncementKind(rawValue: 2)
+  public static let merge = AnnouncementKind(rawValue: 3)
+}
+
+public struct PatientAnnouncement: WireMessage, Equatable {
+  public var kind: AnnouncementKind = AnnouncementKind(rawValue: 0)
+  public var numbers: [PatientNumber] = []
+  public var formerNumbers: [PatientNumber] = []
+  public var name: String = ""
+  public var birthDate: String = ""
+  public var sex: String = ""
+  public var deletesName: Bool = false
+  public var deletesBirthDate: Bool = false
+  public var deletesSex: Bool = false
+  public var formerName: String = ""
+  public var happenedAtMilliseconds: UInt64 = 0
+  public var digest: [UInt8] = []
+
+  public init() {}
+  public init(
+    kind: AnnouncementKind = AnnouncementKind(rawValue: 0), numbers: [PatientNumber] = [],
+    formerNumbers: [PatientNumber] = [], name: String = "", birthDate: String = "",
+    sex: String = "", deletesName: Bool = false, deletesBirthDate: Bool = false,
+    deletesSex: Bool = false, formerName: String = "", happenedAtMilliseconds: UInt64 = 0,
+    digest: [UInt8] = []
+  ) {
+    self.kind = kind
+    self.numbers = numbers
+    self.formerNumbers = formerNumbers
+    self.name = name
+    self.birthDate = birthDate
+    self.sex = sex
+    self.deletesName = deletesName
+    self.deletesBirthDate = deletesBirthDate
+    self.deletesSex = deletesSex
+    self.formerName = formerName
+    self.happenedAtMilliseconds = happenedAtMilliseconds
+    self.digest = digest
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PatientAnnouncement>) { sfmedir__v1__patient_announcement__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PatientAnnouncement, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&kind, &c.kind)
+    try a.copy(&numbers, &c.numbers, &c.n_numbers)
+    try a.copy(&formerNumbers, &c.former_numbers, &c.n_former_numbers)
+    try a.copy(&name, &c.name)
+    try a.copy(&birthDate, &c.birth_date)
+    try a.copy(&sex, &c.sex)
+    try a.copy(&deletesName, &c.deletes_name)
+    try a.copy(&deletesBirthDate, &c.deletes_birth_date)
+    try a.copy(&deletesSex, &c.deletes_sex)
+    try a.copy(&formerName, &c.former_name)
+    try a.copy(&happenedAtMilliseconds, &c.happened_at_milliseconds)
+    try a.copy(&digest, &c.digest)
+  }
+}
+
+public struct AnnouncementLog: WireMessage, Equatable {
+  public var valuesAtMilliseconds: UInt64 = 0
+  public var numberAtMilliseconds: UInt64 = 0
+  public var latest: [[UInt8]] = []
+  public var others: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    valuesAtMilliseconds: UInt64 = 0, numberAtMilliseconds: UInt64 = 0, latest: [[UInt8]] = [],
+    others: [[UInt8]] = []
+  ) {
+    self.valuesAtMilliseconds = valuesAtMilliseconds
+    self.numberAtMilliseconds = numberAtMilliseconds
+    self.latest = latest
+    self.others = others
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AnnouncementLog>) { sfmedir__v1__announcement_log__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AnnouncementLog, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&valuesAtMilliseconds, &c.values_at_milliseconds)
+    try a.copy(&numberAtMilliseconds, &c.number_at_milliseconds)
+    try a.copy(&latest, &c.latest, &c.n_latest)
+    try a.copy(&others, &c.others, &c.n_others)
+  }
+}
+
+public struct WaitingAnnouncement: WireMessage, Equatable {
+  public var announcement: PatientAnnouncement?
+  public var receivedAtMilliseconds: UInt64 = 0
+  public var position: UInt32 = 0
+  public var valuesAtMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    announcement: PatientAnnouncement? = nil, receivedAtMilliseconds: UInt64 = 0,
+    position: UInt32 = 0, valuesAtMilliseconds: UInt64 = 0
+  ) {
+    self.announcement = announcement
+    self.receivedAtMilliseconds = receivedAtMilliseconds
+    self.position = position
+    self.valuesAtMilliseconds = valuesAtMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WaitingAnnouncement>) { sfmedir__v1__waiting_announcement__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__WaitingAnnouncement, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&announcement, &c.announcement)
+    try a.copy(&receivedAtMilliseconds, &c.received_at_milliseconds)
+    try a.copy(&position, &c.position)
+    try a.copy(&valuesAtMilliseconds, &c.values_at_milliseconds)
   }
 }
 

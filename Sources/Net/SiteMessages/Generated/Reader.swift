@@ -13,6 +13,7 @@ public struct FrameChoice: WireEnum {
   public static let listed = FrameChoice(rawValue: 3)
   public static let encoderInput = FrameChoice(rawValue: 4)
   public static let samples = FrameChoice(rawValue: 5)
+  public static let document = FrameChoice(rawValue: 6)
 }
 
 public struct ReaderRequest: WireMessage, Equatable {
@@ -201,13 +202,15 @@ public struct ReaderReply: WireMessage, Equatable {
   public var frameSpacingMicrometres: UInt32 = 0
   public var isDamaged: Bool = false
   public var documentText: String = ""
+  public var isDocumentPartial: Bool = false
+  public var isDocumentDraft: Bool = false
 
   public init() {}
   public init(
     failure: String = "", hasNoPicture: Bool = false, frameCount: UInt32 = 0,
     exclusion: String = "", pixelDigest: [UInt8] = [], frames: [ReaderFrame] = [],
     preview: ReaderPreview? = nil, frameSpacingMicrometres: UInt32 = 0, isDamaged: Bool = false,
-    documentText: String = ""
+    documentText: String = "", isDocumentPartial: Bool = false, isDocumentDraft: Bool = false
   ) {
     self.failure = failure
     self.hasNoPicture = hasNoPicture
@@ -219,6 +222,8 @@ public struct ReaderReply: WireMessage, Equatable {
     self.frameSpacingMicrometres = frameSpacingMicrometres
     self.isDamaged = isDamaged
     self.documentText = documentText
+    self.isDocumentPartial = isDocumentPartial
+    self.isDocumentDraft = isDocumentDraft
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderReply>) { sfmedir__v1__reader_reply__init(c) }
@@ -233,6 +238,8 @@ public struct ReaderReply: WireMessage, Equatable {
     try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
     try a.copy(&isDamaged, &c.is_damaged)
     try a.copy(&documentText, &c.document_text)
+    try a.copy(&isDocumentPartial, &c.is_document_partial)
+    try a.copy(&isDocumentDraft, &c.is_document_draft)
   }
 }
 

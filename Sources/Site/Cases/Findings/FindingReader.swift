@@ -62,7 +62,8 @@ package final class FindingReader: Sendable {
     statements(on: [number], in: reports)[0].clause
   }
 
-  private func statements(on numbers: [Int], in reports: [any ReadableReport]) -> [Words.Statement] {
+  private func statements(on numbers: [Int], in reports: [any ReadableReport]) -> [Words.Statement]
+  {
     let later = reports.map(\.sectioned).flatMap(Self.parts).dropFirst()
     return state.withLock { state in
       defer { state.words.forgetTexts() }
