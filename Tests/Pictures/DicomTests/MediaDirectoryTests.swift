@@ -64,6 +64,15 @@ import Testing
     #expect(directory.add(try object(2, [.seriesUID: ""]), ofPatient: "") == nil)
   }
 
+  @Test func aStudyHasItsOwnValuesWhateverItsFirstFileStates() throws {
+    var directory = MediaDirectory()
+    let values: [DicomTag: String] = [.studyDate: "20240301", .studyDescription: "Fuß"]
+    _ = directory.add(try object(1), ofPatient: "", studyValues: values)
+    let study = try walk(directory)[1].record
+    #expect(values.allSatisfy { study.string($0.key) == $0.value })
+    #expect(study.string(.studyUID) == "1.1.1")
+  }
+
   @Test func onlyAFileWithoutAFittingHeaderGetsANewOne() throws {
     let set = try object(1).dataSet
     let bare = set.encoded(transferSyntax: TransferSyntax.explicitLittleEndian)

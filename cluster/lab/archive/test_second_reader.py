@@ -299,6 +299,9 @@ def store_awkward_files(cluster, folder):
         write_slice(folder / name, StudyDate=date)
     study = {"StudyInstanceUID": "2.25.1", "SeriesInstanceUID": "2.25.1.1"}
     write_slice(folder / "uncorrected", **study)
+    for name, date in (("first", ""), ("second", "20260302"), ("third", "20260301")):
+        write_slice(folder / name, StudyInstanceUID="2.25.2", StudyDate=date,
+                    SeriesNumber=2 if name == "third" else 1)
     write_slice(folder / "replaced", SOPInstanceUID="2.25.1.1.1", **study)
     for side in range(20, 32):
         noise_png(folder / f"{side}.png", side)

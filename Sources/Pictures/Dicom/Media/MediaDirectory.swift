@@ -37,8 +37,12 @@ package struct MediaDirectory {
   /// Adds the records of a file, and returns the path at which it must be written. Returns nil if
   /// the file lacks a UID that its records need.
   ///
-  /// - Parameter patient: tells patients apart whose files have no Patient ID.
-  package mutating func add(_ object: DicomObject, ofPatient patient: String) -> String? {
+  /// - Parameters:
+  ///   - patient: tells patients apart whose files have no Patient ID.
+  ///   - studyValues: all keys of the study's record besides its UID, if the file's may be others.
+  package mutating func add(
+    _ object: DicomObject, ofPatient patient: String, studyValues: [DicomTag: String]? = nil
+  ) -> String? {
     let set = object.dataSet
     guard let study = set.string(.studyUID), let series = set.string(.seriesUID),
       let classUID = set.string(.classUID), let instance = set.string(.instanceUID)
@@ -49,7 +53,12 @@ package struct MediaDirectory {
     var parent = known.flatMap { places[$0][names[$0]] } ?? 0
     for level in [Level.patient, .study, .series].dropFirst((known ?? -1) + 1) {
       let kind = [DirectoryKeys.patient, .study, .series][level.rawValue]
-      parent = append(level, below: parent) { number, _ in kind.record(of: set, number: number) }
+      var keys = set
+      if level == .study, let studyValues {
+        keys = DataSet([.characterSet: "ISO_IR 192", .studyUID: study])
+        for (tag, text) in studyValues { keys.set(tag, text) }
+      }
+      parent = append(level, below: parent) { number, _ in kind.record(of: keys, number: number) }
       places[level.rawValue][names[level.rawValue]] = parent
     }
     let place = append(.instance, below: parent) { number, path in

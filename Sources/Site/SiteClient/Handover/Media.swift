@@ -109,6 +109,7 @@ package struct Media: BrowsableExport {
     let all = StudyPage.sorted(try await series(at: site))
     let reports = try await HandedReports.all(of: all, at: site)
     for (number, series) in all.enumerated() {
+      files.study = series.row.dicom
       // A slow browser must hold little of the daemon's memory.
       let step = site.isServer ? 1 : Self.filesPerCall
       for start in stride(from: 0, to: series.files.count, by: step) {
@@ -144,6 +145,8 @@ package struct Media: BrowsableExport {
 
     let zip: ZipStream
     let site: Site
+    /// The values of the study of the next files.
+    var study = DicomAttributes()
     private(set) var directory = MediaDirectory()
     private(set) var omissions = OmissionTable()
     private(set) var damagedFiles = 0
@@ -196,6 +199,17 @@ package struct Media: BrowsableExport {
       await stream.finish()
     }
 
+    /// Returns the keys of the study's record, or nil if the file states the same.
+    private func studyValues(besides file: FileEntry) -> [DicomTag: String]? {
+      func keys(_ dicom: DicomAttributes) -> [DicomTag: String] {
+        [
+          .studyDate: dicom.studyDate, .studyTime: dicom.studyTime, .studyID: dicom.studyID,
+          .studyDescription: dicom.studyDescription, .accession: dicom.accession,
+        ]
+      }
+      return file.metadata?.dicom.map(keys) == keys(study) ? nil : keys(study)
+    }
+
     /// Moves on to the next file, and peeks at the attributes of a DICOM file.
     private static func start(ofNextIn stream: FileStream) async throws -> Start {
       let header = try await stream.next()
@@ -218,7 +232,8 @@ package struct Media: BrowsableExport {
       if isDamaged { damagedFiles += 1 }
       if file.metadata?.dicom != nil, !isDamaged {
         if let object = try? DicomObject(prefix: start) {
-          path = directory.add(object, ofPatient: file.patientID.hex)
+          path = directory.add(
+            object, ofPatient: file.patientID.hex, studyValues: studyValues(besides: file))
           if path != nil, let bytes = object.headerForMedia(replacingThatOf: start) {
             newStart = (bytes, object.dataSetOffset)
           }
