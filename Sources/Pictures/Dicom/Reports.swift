@@ -41,30 +41,66 @@ extension DicomObject {
     return Array(uids.filter { (1...128).contains($0.utf8.count) }.suffix(Self.maximumPredecessors))
   }
 
-  /// The text of a structured report, or nil if the object is no report of findings. A text above
-  /// ``maximumReportBytes`` is cut a few bytes after that limit.
-  public var reportText: String? {
+  /// Returns the report in a structured report or an encapsulated PDF, or nil if the object has no
+  /// text about findings and is no draft. A text above ``maximumReportBytes`` is cut a few bytes
+  /// after that limit.
+  ///
+  /// - Parameter document: what a confined reader has found in the object's PDF file.
+  public func report(document: PDFText? = nil) -> ReportRecord? {
     let classUID = dataSet.string(.classUID) ?? ""
-    // Detections by software, key images and records of doses are no findings.
-    let others = [50, 59, 65, 67, 68, 69, 73, 74, 75, 76].map { "\(DicomUID.storage)88.\($0)" }
-    guard DicomUID.storageFamily(of: classUID) == DicomUID.reportFamily, !others.contains(classUID),
-      !dataSet.isAnnotations
-    else { return nil }
-    var text = ""
-    dataSet.appendContent(to: &text)
-    return Self.report(from: text)
+    var record = ReportRecord(document?.text ?? "", isPartial: document?.isPartial == true)
+    if DicomUID.isFindingsReport(classUID), !dataSet.isAnnotations {
+      record = ContentTree(dataSet).record
+    } else if pdf == nil {
+      return nil
+    }
+    record.status = document?.isDraft == true ? .preliminary : reportStatus
+    record.time = reportTime
+    guard record.sections.isEmpty else { return record }
+    // Handovers must know that the file is a draft.
+    record.isPartial = true
+    return record.status == .preliminary && pdf != nil ? record : nil
+  }
+
+  /// The status that the flags of a document state. Any flag that denies it keeps the document from
+  /// being final.
+  public var reportStatus: ReportRecord.Status? {
+    let flags = [DicomTag.completion, .verification, .preliminary].compactMap {
+      dataSet.string($0)
+    }
+    if flags.contains(where: ["PARTIAL", "UNVERIFIED", "PRELIMINARY"].contains) {
+      return .preliminary
+    }
+    return flags.contains("VERIFIED") || flags.contains("FINAL") ? .final : nil
+  }
+
+  /// The time of the last verification, or else that of the content.
+  private var reportTime: String {
+    let verified = dataSet.items(.verifyingObservers).compactMap { $0.string(.verifiedAt) }.max()
+    let made = dataSet.string(.documentDate).map { $0 + (dataSet.string(.documentTime) ?? "") }
+    let digits = String((verified ?? made ?? "").prefix { $0.isASCII && $0.isNumber })
+    if digits.count <= 8 { return digits.count == 8 ? digits : "" }
+    return String((digits + "000000").prefix(14))
   }
 
   /// The PDF file that the DICOM object encapsulates, or nil if it has none.
   package var pdf: ArraySlice<UInt8>? {
     dataSet.bytes(.document).flatMap { $0.prefix(1024).contains("%PDF-".utf8) ? $0 : nil }
   }
+}
 
-  /// Returns a report's text without control characters, or nil if nothing is left. The result
-  /// exceeds ``maximumReportBytes`` by a few bytes if the text does.
-  package static func report(from text: String) -> String? {
-    let text = text.printable(limit: maximumReportBytes + 8)
-    return text.isEmpty ? nil : text
+extension DicomUID {
+  /// Whether objects of a SOP class may have a report: structured reports and PDF files.
+  public static func mayHaveReport(_ classUID: String) -> Bool {
+    isFindingsReport(classUID) || isPDF(classUID)
+  }
+
+  public static func isPDF(_ classUID: String) -> Bool { classUID == storage + "104.1" }
+
+  fileprivate static func isFindingsReport(_ classUID: String) -> Bool {
+    // Detections by software, key images and records of doses are no findings.
+    let others = [50, 59, 65, 67, 68, 69, 73, 74, 75, 76].map { "\(storage)88.\($0)" }
+    return storageFamily(of: classUID) == reportFamily && !others.contains(classUID)
   }
 }
 
@@ -74,6 +110,7 @@ extension DicomTag {
   static let relationship = DicomTag(0x0040, 0xA010, .cs)
   static let valueType = DicomTag(0x0040, 0xA040, .cs)
   static let conceptName = DicomTag(0x0040, 0xA043, .sq)
+  static let continuity = DicomTag(0x0040, 0xA050, .cs)
   static let textValue = DicomTag(0x0040, 0xA160, .ut)
   static let conceptCode = DicomTag(0x0040, 0xA168, .sq)
   static let measuredValue = DicomTag(0x0040, 0xA300, .sq)
@@ -82,6 +119,13 @@ extension DicomTag {
   static let evidence = DicomTag(0x0040, 0xA375, .sq)
   static let content = DicomTag(0x0040, 0xA730, .sq)
   static let document = DicomTag(0x0042, 0x0011, .ob)
+  fileprivate static let documentDate = DicomTag(0x0008, 0x0023, .da)
+  fileprivate static let documentTime = DicomTag(0x0008, 0x0033, .tm)
+  fileprivate static let verifiedAt = DicomTag(0x0040, 0xA030, .dt)
+  fileprivate static let verifyingObservers = DicomTag(0x0040, 0xA073, .sq)
+  static let completion = DicomTag(0x0040, 0xA491, .cs)
+  static let verification = DicomTag(0x0040, 0xA493, .cs)
+  fileprivate static let preliminary = DicomTag(0x0040, 0xA496, .cs)
 }
 
 extension DataSet {
@@ -102,26 +146,11 @@ extension DataSet {
   private var contentItems: [DataSet] { items(.content).flatMap { [$0] + $0.contentItems } }
 
   /// The text of an item, unless it is JSON or XML.
-  private var prose: String? {
+  var prose: String? {
     let whole = text(.textValue).drop { $0 == " " }
     let isData =
       ["{}", "[]", "<>"].contains("\(whole.prefix(1))\(whole.suffix(1))") || whole.hasPrefix("{\"")
     return whole.isEmpty || isData ? nil : String(whole)
-  }
-
-  fileprivate func appendContent(to text: inout String) {
-    for item in items(.content) where item.string(.relationship) != "HAS OBS CONTEXT" {
-      let measured = item.items(.measuredValue).first.map {
-        "\($0.string(.numericValue) ?? "") \($0.items(.units).first?.string(.codeValue) ?? "")"
-      }
-      let code = item.items(.conceptCode).first?.string(.codeMeaning)
-      let value = item.prose ?? code ?? measured
-      if value != nil || !item.items(.content).isEmpty {
-        let name = item.items(.conceptName).first?.string(.codeMeaning)
-        text += [name, value].compactMap { $0 }.joined(separator: ": ") + "\n"
-      }
-      item.appendContent(to: &text)
-    }
   }
 }
 

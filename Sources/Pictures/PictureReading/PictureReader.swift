@@ -36,7 +36,7 @@ package struct PictureReader {
   ///   - descriptor: the file descriptor of the socket to the daemon.
   ///   - failure: why the process could not confine itself, or nil if it is confined. A failure is
   ///     sent to the daemon, and no request is read.
-  ///   - textOfPDF: a function that extracts the text of a PDF. It is passed in because only the
+  ///   - textOfPDF: a function that lists the words of a PDF. It is passed in because only the
   ///     reader's program links its library.
   ///   - unpack: a function that unpacks one archive or compressed file, and returns whether it has
   ///     succeeded. It is passed in for the same reason.
@@ -68,7 +68,7 @@ package struct PictureReader {
 
   /// Runs a reader's job on a file in this process, without confinement, for tests and simulations.
   package static func read(_ file: [UInt8], _ job: ReadJob) throws -> Reading {
-    guard job.encoder != nil || ImageFormat.sniffed(from: file) != nil else {
+    guard job.takesAnyBytes || ImageFormat.sniffed(from: file) != nil else {
       return Reading(ofUnknown: file)
     }
     var reader = PictureReader()
@@ -92,8 +92,9 @@ package struct PictureReader {
       answer.read(bulk)
       if request.choice == .indexed, answer.reply.hasNoPicture, let pdf = try? DicomObject(bulk).pdf
       {
-        answer.reply.documentText = DicomObject.report(from: textOfPDF(pdf)) ?? ""
+        answer.record(PDFText(listing: textOfPDF(pdf)))
       }
+    case .document: answer.record(PDFText(listing: textOfPDF(bulk[...])))
     case .samples:
       do throws(ImageError) {
         return (
@@ -209,5 +210,13 @@ private struct Answer {
     frame.canvas = fitted.canvasBytes
     frame.isNearlyConstant = fitted.isNearlyConstant
     frame.outputs = model.outputs(of: image, canvas: fitted.canvas).map(\.bitPattern)
+  }
+}
+
+extension Answer {
+  fileprivate mutating func record(_ document: PDFText) {
+    reply.documentText = document.text
+    reply.isDocumentPartial = document.isPartial
+    reply.isDocumentDraft = document.isDraft
   }
 }

@@ -93,6 +93,9 @@ public struct ReadJob: Sendable {
     Double(encoder?.configuration.multiplyAdds ?? 0) / 1e9 + (model?.passSeconds ?? 0)
   }
 
+  /// Whether the job's input is no picture file, so that its format is not checked first.
+  var takesAnyBytes: Bool { [.encoderInput, .document].contains(request.choice) }
+
   var maximumFrames: Int {
     request.choice == .indexed ? PictureReader.maximumIndexed : max(1, request.frames.count)
   }

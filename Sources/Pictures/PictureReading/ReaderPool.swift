@@ -161,10 +161,7 @@ public final class ReaderPool: Sendable {
   public func read(
     _ file: [UInt8], _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {
-    guard
-      job.request.choice == .encoderInput
-        || ImageFormat.sniffed(from: file) != nil
-    else {
+    guard job.takesAnyBytes || ImageFormat.sniffed(from: file) != nil else {
       return Reading(ofUnknown: file)
     }
     @Sendable func digest() -> [UInt8] { sha256(sha256(file) + job.request.encoded()) }

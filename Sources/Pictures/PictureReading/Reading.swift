@@ -51,8 +51,8 @@ public struct Reading: Sendable {
   public private(set) var frameSpacingMicrometres: UInt32 = 0
   /// Whether the file is cut off, violates its format, or crashes the decoder.
   public private(set) var isDamaged = false
-  /// The text of the PDF that a DICOM file encapsulates, if it has one.
-  public private(set) var documentText: String?
+  /// The text of a PDF file, or of the one that a DICOM file encapsulates, if it could be opened.
+  public private(set) var document: PDFText?
   /// The decompressed pixel values of the requested DICOM frames, if the job was made with
   /// ``ReadJob/init(samplesOf:sizeBytes:keepsYBR:)``. Such a job has no other result. A job that
   /// paints returns its file here. For all other jobs the array is empty.
@@ -142,7 +142,11 @@ public struct Reading: Sendable {
       failure = reply.hasNoPicture ? .noPicture(reply.failureText) : .damaged(reply.failureText)
     }
     isDamaged = reply.isDamaged
-    documentText = DicomObject.report(from: reply.documentText)
+    if !reply.documentText.isEmpty || reply.isDocumentPartial || reply.isDocumentDraft {
+      document = PDFText(
+        text: reply.documentText, isPartial: reply.isDocumentPartial, isDraft: reply.isDocumentDraft)
+    }
+    if request.choice == .document { return }
     try require(failure != nil || !pictures.isEmpty)
     if request.previewSide > 0, !pictures.isEmpty {
       preview = try ShownImage(reply.preview ?? ReaderPreview(), &rest, side: request.previewSide)

@@ -12,7 +12,7 @@ enum DicomFuzz {
     _ = Remainder.apply(file, to: original)
     if (try? HL7Result.read(file))?.isEmpty == false { return true }
     guard let object = try? DicomObject(file, inflatedLimit: 1 << 20) else { return false }
-    _ = (object.reportText, object.rejectionNote, object.mayShowText, object.dataSet.isAnswer)
+    _ = (object.report(), object.rejectionNote, object.mayShowText, object.dataSet.isAnswer)
     _ = lenient.shifted(date: object.summary.studyDate, of: object.summary)
     _ = (object.damage, object.dataSet.difference(in: object.dataSet.littleEndian()))
     _ = object.dataSet.encoded(transferSyntax: TransferSyntax.explicitLittleEndian)

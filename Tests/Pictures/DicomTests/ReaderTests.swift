@@ -92,7 +92,7 @@ import Testing
         }
       }
       _ = try? HL7Result.read(file)
-      _ = try? DicomObject(prefix: file).reportText
+      _ = try? DicomObject(prefix: file).report()
       guard let result = try? pseudonymiser.pseudonymise(file) else { continue }
       try #require(Remainder.apply(result.remainder, to: result.file) == file)
       try #require(DicomObject(result.file).summary.hasPixels)

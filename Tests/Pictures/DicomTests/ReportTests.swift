@@ -14,7 +14,7 @@ import Testing
     finding.set(.content, items: [size])
     var report = DataSet([.classUID: DicomUID.storage + "88.22"])
     report.set(.content, items: [finding])
-    #expect(try DicomObject(report.file()).reportText == "Finding: No mass\n4 mm")
+    #expect(try DicomObject(report.file()).report()?.text == "Finding: No mass\n4 mm")
   }
 
   @Test func theDrawingsOfAViewerAreNoReport() throws {
@@ -27,7 +27,7 @@ import Testing
     drawn.set(.content, items: [DataSet([.valueType: "SCOORD"]), DataSet([.textValue: "Length"])])
     dumped.set(.conceptName, items: [])
     dumped.set(.content, items: [DataSet([.textValue: #"{"tool": "Length", "x": 1}"#])])
-    for set in [measured, drawn, dumped] { #expect(try DicomObject(set.file()).reportText == nil) }
+    for set in [measured, drawn, dumped] { #expect(try DicomObject(set.file()).report() == nil) }
   }
 
   @Test func keyImagesAreNoRejection() throws {

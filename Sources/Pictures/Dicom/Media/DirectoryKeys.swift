@@ -171,7 +171,5 @@ extension DirectoryKeys {
 extension DicomTag {
   fileprivate static let contentDate = DicomTag(0x0008, 0x0023, .da)
   fileprivate static let contentTime = DicomTag(0x0008, 0x0033, .tm)
-  fileprivate static let completion = DicomTag(0x0040, 0xA491, .cs)
-  fileprivate static let verification = DicomTag(0x0040, 0xA493, .cs)
   fileprivate static let mimeType = DicomTag(0x0042, 0x0012, .lo)
 }

@@ -221,9 +221,8 @@ public struct PreparedFile: Sendable {
       if note.reason != .retentionExpired {
         refusedInstances = Array(rejectedInstances.prefix(Self.maximumRejected))
       }
-    } else if let text = whole?.reportText ?? reading.documentText {
-      let label = Label(
-        textOfFile: text, instanceUID: summary.instanceUID, predecessors: whole?.predecessors ?? [])
+    } else if let whole, let report = whole.report(document: reading.document) {
+      let label = Label(report: report, of: whole)
       let stored = [label].storedForm(naming)
       description.identity?.metadata?.labels = stored.labels
       longReports += stored.reports

@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import ImageCipher
 import Keys
 import Messages
@@ -119,14 +120,12 @@ extension [Label] {
 }
 
 extension Label {
-  /// Creates the label with the text of a structured report or a PDF, as far as the limit allows.
-  ///
-  /// - Parameter predecessors: the SOP Instance UIDs of the reports that this one replaces.
-  public init(textOfFile text: String, instanceUID: String, predecessors: [String]) {
-    let edition = ReportEdition(
-      id: instanceUID.shortened(toBytes: 256), status: .ofFile, replaces: predecessors)
-    self = Label(key: Self.report, value: text, edition: edition)
-      .cut(toBytes: Self.maximumReportBytes)
+  /// Creates the label with the report in a structured report or a PDF, as far as the limit allows.
+  public init(report: ReportRecord, of file: DicomObject) {
+    var label = Label(report: report, id: file.summary.instanceUID.shortened(toBytes: 256))
+    label.edition?.isOfFile = true
+    label.edition?.replaces = file.predecessors
+    self = label.cut(toBytes: Self.maximumReportBytes)
   }
 
   /// Ends a longer text with the mark by which a search knows that it has not read all.
