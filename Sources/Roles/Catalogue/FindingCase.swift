@@ -122,6 +122,11 @@ extension CatalogueIndex {
     try names.map(committed().reports.texts)
   }
 
+  /// Returns a clause of the reports with this ``FindingCase/reports`` as a reader is shown it.
+  package func marking(clause: String, inReports name: String) throws -> String {
+    try committed().reports.labels(name).marking(clause: clause)
+  }
+
   /// Returns the embedded pictures from which a head learns, for each of these series: its middle
   /// key slice, and then those after a quarter and after three quarters.
   package func learnedPictures(ofSeries numbers: [UInt32]) throws -> [[DescriptorSet.Entry]] {

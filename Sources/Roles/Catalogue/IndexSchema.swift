@@ -49,8 +49,8 @@ enum IndexSchema {
     -- See StudyReports. stated is the date of a report.
     CREATE TABLE reports (
       hash INTEGER PRIMARY KEY, study INTEGER NOT NULL, files INTEGER NOT NULL,
-      stated INTEGER NOT NULL, instance INTEGER NOT NULL, of_patient INTEGER NOT NULL,
-      replaced TEXT NOT NULL, text TEXT, edition BLOB);
+      stated INTEGER NOT NULL, instance INTEGER NOT NULL, replaced TEXT NOT NULL, text TEXT,
+      edition BLOB NOT NULL);
     CREATE INDEX reports_by_study ON reports (study);
     CREATE INDEX unused_reports ON reports (files) WHERE files = 0;
     -- See RecordEntry.

@@ -427,16 +427,16 @@ final class SQLCatalogue {
     }
     guard let found else { return nil }
     var entry = try SeriesEntry(decoding: found.entry)
-    let reports = try reports.texts(found.reports)
+    let stored = try reports.labels(found.reports)
+    let reports = StudyReports.texts(of: stored)
+    entry.add(reports: stored)
     if let query, !reports.isEmpty {
       let evidence = engine.words.evidence(
         for: query, descriptions: Self.lines(found.words), reports: reports)
-      entry.clauses = evidence.statements.map(\.clause)
+      entry.clauses = evidence.statements.map { stored.marking(clause: $0.clause) }
       entry.clauseVerdicts = evidence.statements.map(\.verdict.rawValue)
       entry.searchedLiterally = evidence.isLiteral
     }
-    let text = StudyReports.shown(reports.map(\.text))
-    if !text.isEmpty { entry.labels.append(Label(key: Label.report, value: text, level: .study)) }
     return (entry, found.central, found.unnamed)
   }
 }

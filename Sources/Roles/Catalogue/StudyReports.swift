@@ -9,8 +9,6 @@ import Words
 /// The table `reports`. Each object of a study may carry the same report. It is stored once, and
 /// belongs to all series of the study as long as one object has it.
 final class StudyReports {
-  typealias Stored = (text: String, edition: ReportEdition?, isOfPatient: Bool)
-
   private struct Row {
     let hash: Int64
     /// The hash of the SOP Instance UID of a structured report or a PDF, and else 0.
@@ -30,8 +28,6 @@ final class StudyReports {
   /// The number of a study's series that share its reports. Further series have only the reports of
   /// their own files.
   private static let sharingSeries = 256
-  /// The most text in the entry of a series, which must fit into a message.
-  private static let maximumShownBytes = 640 << 10
   /// The hash that stands for the reports above the limit.
   private static let omitted: Int64 = 0
 
@@ -47,9 +43,7 @@ final class StudyReports {
       let whole = longTexts[label.textKey]
       let edition = label.edition ?? ReportEdition()
       let name = whole == nil ? label.value : label.textKey.hex
-      let record = label.edition?.encoded() ?? []
-      let isOfPatient = label.level == .patient
-      let hash = engine.hash(["\(study)", name, record.hex, "\(isOfPatient)"])
+      let hash = engine.hash(["\(study)", name, edition.encoded().hex])
       if hashes.contains(hash) { continue }
       hashes.append(hash)
       let isKnown = try engine.first("SELECT 1 FROM reports WHERE hash = ?", [.integer(hash)]) {
@@ -59,11 +53,13 @@ final class StudyReports {
         let text = whole ?? label.value + (label.mayBeCut ? " " + WordReader.cutMark : "")
         let instance = label.isTextOfFile && !edition.id.isEmpty ? engine.hash([edition.id]) : 0
         let date = Int64((edition.date + "00000000000000").prefix(14)) ?? 0
-        let replaced = Self.list(edition.replaces.map { engine.hash([$0]) })
+        var shown = edition
+        shown.replaces = []
         try engine.run(
-          "INSERT INTO reports VALUES (?, ?, 0, ?, ?, ?, ?, ?, ?)",
-          [hash, study, date, instance, isOfPatient ? 1 : 0].map(DatabaseValue.integer)
-            + [.text(replaced), .text(text), .blob(record)])
+          "INSERT INTO reports VALUES (?, ?, 0, ?, ?, ?, ?, ?)",
+          [hash, study, date, instance].map(DatabaseValue.integer)
+            + [.text(Self.list(edition.replaces.map { engine.hash([$0]) })), .text(text)]
+            + [.blob(shown.encoded())])
       }
       try count(hash, by: 1)
     }
@@ -120,36 +116,26 @@ final class StudyReports {
     return Self.list(found.suffix(Self.maximumReports) + (isWhole ? [] : [Self.omitted]))
   }
 
-  /// Returns these reports as they are stored.
-  func stored(_ hashes: String) throws -> [Stored] {
-    try Self.numbers(hashes).compactMap { hash -> Stored? in
-      if hash == Self.omitted { return (WordReader.cutMark, nil, false) }
-      let found = try engine.first(
-        "SELECT text, edition, of_patient FROM reports WHERE hash = ?", [.integer(hash)]
-      ) { (text: $0.text(0), edition: $0.blob(1), isOfPatient: $0.integer(2) != 0) }
-      guard let found else { return nil }
-      let edition = found.edition.isEmpty ? nil : try ReportEdition(decoding: found.edition)
-      return (found.text, edition, found.isOfPatient)
-    }
-  }
-
   /// Returns the different ones of these reports, as the search reads them.
-  func texts(_ hashes: String) throws -> [SectionedReport] {
+  func texts(_ hashes: String) throws -> [SectionedReport] { Self.texts(of: try labels(hashes)) }
+
+  static func texts(of labels: [Label]) -> [SectionedReport] {
     var seen: Set<SectionedReport> = []
-    return try stored(hashes).map { SectionedReport(text: $0.text, edition: $0.edition) }
+    return labels.map { SectionedReport(text: $0.value, edition: $0.edition) }
       .filter { seen.insert($0).inserted }
   }
 
-  /// Joins reports for the entry of a series. A line stands for each one that does not fit.
-  static func shown(_ texts: [String]) -> String {
-    var room = maximumShownBytes
-    var seen: Set<String> = []
-    return texts.filter { seen.insert($0).inserted }.map { text in
-      let size = text.utf8.count
-      guard size <= room else { return "[a further report of \(size) bytes is not shown]" }
-      room -= size
-      return text
-    }.joined(separator: "\n\n")
+  /// Returns these reports as labels with their whole texts.
+  func labels(_ hashes: String) throws -> [Label] {
+    try Self.numbers(hashes).compactMap { hash -> Label? in
+      if hash == Self.omitted { return Label(key: Label.report, value: WordReader.cutMark) }
+      let found = try engine.first(
+        "SELECT text, edition FROM reports WHERE hash = ?", [.integer(hash)]
+      ) { (text: $0.text(0), edition: $0.blob(1)) }
+      guard let found else { return nil }
+      let edition = found.edition.isEmpty ? nil : try ReportEdition(decoding: found.edition)
+      return Label(key: Label.report, value: found.text, edition: edition)
+    }
   }
 
   private static func list(_ hashes: [Int64]) -> String {

@@ -10,7 +10,7 @@ import SiteRules
 
 extension Backfill {
   /// The version of the rules by which ``reports`` examines a patient.
-  private static let reportRules: UInt32 = 2
+  private static let reportRules: UInt32 = 3
   private static let reportMark = ReportsExamined.rowType.mark(ofVersion: Int(reportRules))
 
   private static var reportsExamined: PlainRow {
@@ -20,9 +20,9 @@ extension Backfill {
   }
 
   /// The job that removes overruled diagnoses from stored labels, and decides which ones leave. It
-  /// also reads again the structured reports and PDF files of format 1, which lack the end of their
-  /// text and their predecessors. For format 2, it takes reports from the strangers who have got
-  /// them, and keeps the former versions under a hold.
+  /// also reads again the structured reports and PDF files of formats 1 and 2, which lack their
+  /// status and structure. For format 2, it takes reports from the strangers who have got them, and
+  /// keeps the former versions under a hold.
   static let reports = Backfill(
     name: "reports", level: .patient, mark: reportMark, end: reportsExamined,
     fill: { patient, draft in
@@ -30,10 +30,7 @@ extension Backfill {
       try await HeldReports(draft: draft).examine(patient)
       try Overruling(draft: draft).examine(patient)
       try await DiagnosisSharing(draft: draft).examine(patient)
-      for object in draft.found.objects(of: patient)
-      where object.common.labels.contains(where: { $0.isReport && $0.edition == nil })
-        || object.common.labels.contains(where: \.awaitsWholeText)
-      {
+      for object in draft.found.objects(of: patient) {
         try await StoredReports(object: object, draft: draft).readAgain()
       }
       let name = ReportsExamined.rowType.name(for: patient.bytes)
@@ -48,44 +45,57 @@ private struct StoredReports {
   let draft: Draft
   private var owner: Owner { draft.owner }
 
-  /// Gives each file a label with its whole text and its predecessors, if its record lacks them.
+  /// Whether an earlier format may have stored the object. A PDF without text may be a draft.
+  private var isStale: Bool {
+    guard let label = object.common.labels.first(where: \.isReport) else {
+      return DicomUID.isPDF(object.common.dicom?.classUid ?? "")
+    }
+    return label.edition == nil || label.awaitsReading
+  }
+
+  /// Gives each file a label with its report as it is read today.
   func readAgain() async throws {
-    guard let view = object.view, view.visibleFiles > 0 else { return }
+    guard isStale, let view = object.view, view.visibleFiles > 0 else { return }
     let reads = MasterReads(leader: owner.master)
     let records = try await FileListing(masters: reads, keys: owner.keys)
       .records(of: object.id, ListFilesRequest(withRemainders: true), .background())
-    let isCut = object.common.labels.contains { $0.mayBeCut || $0.awaitsWholeText }
     for file in records.flatMap(\.files) {
       let opened = try view.open(file)
       let subject = Subject.file(opened.id)
       let labels = draft.labels(of: subject)
-      if labels.contains(where: \.isTextOfFile) { continue }
+      let own = labels.first(where: \.isTextOfFile)
+      if own?.awaitsReading == false { continue }
       let source = reads.source(of: opened.id, in: object.id) { .background() }
       let content = try await opened.content(
         permit: opened.custodyPermit, from: source, wholeFileBytes: owner.limits.wholeFileBytes)
-      guard let whole = try await text(of: content, isCut: isCut),
-        isCut || whole.edition?.replaces != [] || object.record.fileCount > 1
-      else { continue }
+      let former = own ?? object.common.labels.first(where: \.isReport)
+      guard let whole = try await label(of: content, replacing: former) else { continue }
       let stored = [whole].storedForm(draft.naming)
       try await owner.store(stored.reports, .background())
       try Labelling(draft: draft).write(
-        (labels + stored.labels).sorted { $0.key < $1.key }, of: subject,
-        in: object.lineage.series, describedBy: object.common)
+        (labels.filter { !$0.isTextOfFile } + stored.labels).sorted { $0.key < $1.key },
+        of: subject, in: object.lineage.series, describedBy: object.common)
     }
   }
 
-  private func text(of content: PlainFile, isCut: Bool) async throws -> Label? {
+  private func label(of content: PlainFile, replacing former: Label?) async throws -> Label? {
     guard case .whole(let bytes) = content,
       let dicom = try await compute({ try? DicomObject(bytes) })
     else { return nil }
-    var text = isCut ? dicom.reportText : object.common.labels[Label.report]
-    if text == nil {
+    var document: PDFText?
+    if dicom.pdf != nil {
       let job = ReadJob(.indexed).keyed(by: draft.naming.pixelDigestKey)
-      text = try await owner.readers.read(content, job, for: nil).documentText
+      document = try await owner.readers.read(content, job, for: nil).document
     }
-    return text.map {
-      Label(
-        textOfFile: $0, instanceUID: dicom.summary.instanceUID, predecessors: dicom.predecessors)
+    let report = try await compute { [document] in dicom.report(document: document) }
+    guard let former, report?.sections.isEmpty != false else {
+      return report.map { Label(report: $0, of: dicom) }
     }
+    // A reader that fails today must not cost the former text. One that finds it garbled does.
+    let text = document == nil ? try await owner.wholeText(of: former, .background()) : ""
+    let kept = ReportRecord(
+      text, status: report?.status ?? dicom.reportStatus,
+      isPartial: text.isEmpty || former.mayBeCut)
+    return Label(report: kept, of: dicom)
   }
 }

@@ -27,6 +27,7 @@ package struct ReportFeature: OwnerFeature {
     router.unary(ImageOwnerMethods.readReport) {
       ReportText(text: try await owner.text(ofReport: $0, $1))
     }
+    router.streaming(ImageOwnerMethods.readDocument) { try await owner.readDocument($0) }
     router.unary(ImageOwnerMethods.listWaitingReports, admittedBy: owner) {
       try await WaitingReports(owner: owner).list(after: $0.after, $1)
     }

@@ -163,7 +163,10 @@ struct FindingDifferential: ResultGroups {
         return "label \(stated.label.key)=\(stated.label.value)"
       }
     }
-    for (one, clause) in zip(quoted, clauses) { candidates[one.at].clause = clause }
+    for (one, clause) in zip(quoted, clauses) {
+      candidates[one.at].clause = try await index.marking(
+        clause: clause, inReports: one.series.reports)
+    }
     return candidates
   }
 }

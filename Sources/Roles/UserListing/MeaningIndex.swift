@@ -235,8 +235,9 @@ actor MeaningIndex {
         measure.scores[Self.key(of: found)].map { (clause: found.clause, score: $0) }
       }
       guard let best = rated.max(by: { $0.score < $1.score }) else { return nil }
-      if row.entry.clauses.contains(best.clause) { continue }
-      row.entry.clauses.insert(best.clause, at: 0)
+      let clause = row.entry.reportLabels.marking(clause: best.clause)
+      if row.entry.clauses.contains(clause) { continue }
+      row.entry.clauses.insert(clause, at: 0)
       row.entry.clauseVerdicts.insert(Verdict.affirmed.rawValue, at: 0)
     }
     return row

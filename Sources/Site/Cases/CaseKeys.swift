@@ -112,6 +112,7 @@ extension CaseSummary {
       json.append(new: name, key.value(source))
     }
     if let doubts = series.central?.doubts, !doubts.isEmpty { json["doubts"] = doubts.json }
+    if spelling != .http { series.addReports(to: &json) }
     series.addClauses(to: &json)
     series.priors?.add(to: &json)
     return json

@@ -7,7 +7,7 @@ extension [Label] {
   package var json: JSONObject {
     var object = JSONObject()
     for (key, group) in Dictionary(grouping: self, by: \.key).sorted(by: { $0.key < $1.key }) {
-      let values = group.values(of: key)
+      let values = group.map(\.withDraftHeading).values(of: key)
       object.append(new: key, values.count == 1 ? .string(values[0]) : JSONValue(values))
     }
     return object
@@ -21,6 +21,9 @@ extension Label {
     if level != .unspecified { object["level"] = .string(level.name) }
     if frameNumber > 0 { object["frame"] = JSONValue(frameNumber) }
     if let box { object["box"] = .array(box.numbers.map { JSONValue($0) }) }
+    if isTextOfFile, let status = edition?.status.stated {
+      object["status"] = .string(status.rawValue)
+    }
     if isNamedReport, let edition { object["edition"] = .string(edition.text) }
     return object
   }

@@ -81,14 +81,16 @@ package enum CaseLine {
   /// that suspects or denies the words is marked.
   ///
   /// The text begins with "(literal)" if the search could not recognize negations in a report's
-  /// language. It is "(report)" if the series has a report but nothing else to show.
+  /// language. It is "(report)" if the series has a report but nothing else to show. It has
+  /// "(draft)" if a report is preliminary and none is quoted.
   package static func labels(of series: SeriesEntry) -> String {
     let labels = series.applyingLabels
     let quoted = series.clauses.enumerated().map { place, clause in
       let verdict = series.clauseVerdicts.dropFirst(place).first ?? ""
       return (["suspected", "denied"].contains(verdict) ? "\(verdict): " : "") + "\"\(clause)\""
     }
-    let parts = [series.searchedLiterally ? "(literal)" : ""] + quoted
+    let hasDraft = quoted.isEmpty && series.reports.contains { $0.edition?.status == .preliminary }
+    let parts = [series.searchedLiterally ? "(literal)" : "", hasDraft ? "(draft)" : ""] + quoted
     let text = (parts + [labels.text]).filter { !$0.isEmpty }.joined(separator: " ")
     return text.isEmpty && labels[Label.report] != nil ? "(report)" : text
   }

@@ -46,6 +46,9 @@ extension ExportCommand {
     if counts.undrawn > 0 {
       output.remark("the pages lack \(Units.count(counts.undrawn, "frame")) that cannot be drawn")
     }
+    if counts.drafts > 0 {
+      output.remark("left out: \(Units.count(counts.drafts, "report")) not known to be final")
+    }
     if counts.damaged > 0 {
       output.remark(
         "the folder OTHER has \(Units.count(counts.damaged, "file")) that the archive got damaged;"

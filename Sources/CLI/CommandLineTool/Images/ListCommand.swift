@@ -35,7 +35,8 @@ struct ListCommand: ClusterCommand {
       JSON: all series, each as a line {"type":"series"} with series_id, study_id, patient_id, \
       file_id and central_file_id (both its central file), site, collections, files, slices, \
       bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
-      accession, study_uid, series_uid, \(Self.furtherKeys)with --text clauses, \
+      accession, study_uid, series_uid, \(Self.furtherKeys)reports (status, date, language, \
+      partial, sections with role and text), with --text clauses, \
       verdicts and searched_literally, with --priors priors (id, study_id, date, \
       differences), no_prior (reason, detail) and open_doubt, for a study in doubt doubts \
       (reason, text), and \

@@ -129,6 +129,10 @@ package struct VisibleIndex: Sendable {
     try await whole.reportTexts(names)
   }
 
+  package func marking(clause: String, inReports name: String) async throws -> String {
+    try await whole.marking(clause: clause, inReports: name)
+  }
+
   package func affirmations(inReports name: String) async throws -> [Affirmation] {
     try await whole.affirmations(inReports: name)
   }

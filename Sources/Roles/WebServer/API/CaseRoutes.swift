@@ -155,7 +155,10 @@ extension CaseSummary {
   func json(at web: WebContext, withReport: Bool = true) -> JSONObject {
     var json = json(.http, isOwn: site == web.identity.site)
     if !series.features.isEmpty { json.append(new: "features", .list(series.features.map(\.json))) }
-    if withReport { json.append(new: "report", .string(series.labels[Label.report] ?? "")) }
+    if withReport {
+      json.append(new: "report", .string(series.labels[Label.report] ?? ""))
+      series.addReports(to: &json)
+    }
     return json
   }
 }

@@ -97,7 +97,7 @@ struct JSONFields {
       writtenKey: try text("key", bytes: 1...1024), value: try text("value", bytes: 0...1 << 20))
     label.frameNumber = UInt32(try number("frame", in: 0...1_000_000))
     if has("edition") {
-      label.edition = ReportEdition(text: try text("edition", bytes: 1...1024))
+      label.edition = ReportEdition(text: try text("edition", bytes: 1...4096))
       guard label.edition != nil else { throw Problem(400, "'edition' must be as in an export.") }
     }
     if has("box") { label.box = try box() }

@@ -29,6 +29,25 @@ export const quotes = ({ clauses = [], verdicts = [] }) =>
     ),
   );
 
+const REPORT_TITLES = { preliminary: "Preliminary report (draft)", corrected: "Corrected report" };
+
+// Each report of a case with its status, its date and its sections. `none` stands for no report.
+export function reportBlocks({ report, reports = [] }, none = "") {
+  if (!reports.length) return [h("h3", "Report"), h("p.report", report || h("span.muted", none))];
+  return reports.map(({ status, date, partial, sections }) => [
+    h("h3", REPORT_TITLES[status] ?? "Report"),
+    (date || partial) &&
+      h("p.muted", joined(status === "final" && "Final", date, partial && "Not read in full")),
+    h(
+      "p.report",
+      sections.map(({ role, text }, at) => [
+        at > 0 && "\n",
+        h(`span.role-${role}`, { title: role === "other" ? "" : role }, text),
+      ]),
+    ),
+  ]);
+}
+
 // A key with several values has a list.
 export const valuesOf = (value) => [value ?? []].flat();
 export const labelText = (value) => valuesOf(value).join(", ");

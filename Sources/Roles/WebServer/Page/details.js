@@ -9,6 +9,7 @@ import {
   otherLabels,
   patientName,
   quotes,
+  reportBlocks,
   studyDate,
   valuesOf,
 } from "/cases.js";
@@ -90,10 +91,7 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
           h("h3", "Note"),
           h("p.report", h("b", entry.label), entry.label && "\n", entry.note),
         ],
-      !isHidden && [
-        h("h3", "Report"),
-        h("p.report", found.report || h("span.muted", found.report === undefined ? "…" : noReport)),
-      ],
+      !isHidden && reportBlocks(found, found.report === undefined ? "…" : noReport),
     ),
     h(
       "div.actions",

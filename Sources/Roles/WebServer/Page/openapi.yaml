@@ -1418,7 +1418,24 @@ components:
         slices: {type: integer, description: The frames that searches find.}
         bytes: {type: integer, description: "The size of all files of the series."}
         labels: *label_values
-        report: {type: string, description: Not in results and lists.}
+        report: {type: string, description: All reports as one text. A line heads each draft. Not in results and lists.}
+        reports:
+          type: array
+          description: The reports in `report`. The key is absent if there are none.
+          items:
+            type: object
+            properties:
+              status: {enum: [preliminary, final, corrected, ""], description: Empty if the source states none.}
+              date: {type: string, description: "YYYY-MM-DD, or empty."}
+              language: {type: string, description: "As the source states it, or empty."}
+              partial: {type: boolean, description: Whether a part could not be read.}
+              sections:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    role: {enum: [history, technique, findings, impression, other]}
+                    text: {type: string}
         doubts: &study_doubts
           type: array
           description: Why the study is in doubt. The key is absent otherwise.
@@ -1441,7 +1458,7 @@ components:
             reason: {enum: [first_study, nothing_fits, no_scan, no_date, undecided, other_site]}
             detail: {type: string}
         open_doubt: {type: boolean, description: "With `priors`: staff have yet to decide which studies are of this person."}
-        clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
+        clauses: {type: array, items: {type: string}, description: "The clauses of its reports that match `text`. One that only a draft has begins with `[draft]`."}
         verdicts: {type: array, items: {enum: [affirmed, suspected, denied, unknown]}, description: One for each of `clauses`.}
         reason: {enum: [suspected, unknown, related], description: "Only in `apart`: why the case is no match."}
         searched_literally: {type: boolean, description: "A report is in a language without word lists, and may deny `text`."}
@@ -1525,7 +1542,8 @@ components:
         key: {type: string}
         value: {type: string}
         level: {<<: *level, readOnly: true}
-        edition: {type: string, description: "Only for a report from HL7: its id, date and status, as an export has them."}
+        edition: {type: string, description: "Only for a report from HL7: its id, date, status and sections, as an export has them."}
+        status: {enum: [preliminary, final], description: Only in answers for the report in a file that states it.}
         frame: {type: integer, description: "Only for a label of a file, from 1."}
         box: {type: array, items: {type: integer}, minItems: 4, maxItems: 4, description: "x, y, width and height in displayed pixels."}
     Search:

@@ -1,6 +1,6 @@
 // A series beside its priors, with the reports and the marks of each (docs/use/priors.md).
 import { get, pages } from "./api.js";
-import { description, diagnosis, kind, patient, patientName } from "./cases.js";
+import { description, diagnosis, kind, patient, patientName, reportBlocks } from "./cases.js";
 import { button, changed, copyLink, counted, dialog, failed, fill, h, joined } from "./dom.js";
 import { link, loading, notify, state } from "./dom.js";
 import { findPlace } from "./finder.js";
@@ -252,10 +252,7 @@ class Comparison {
         !fit && !isOwn && h("p.literal", "Chosen by you, not as a fitting prior"),
         diagnosis(found) && h("p.prior-diagnosis", diagnosis(found)),
         marks.length > 0 && [h("h3", "Marks"), marks.map((mark) => this.markRow(pane, mark))],
-        !isRepeated && [
-          h("h3", "Report"),
-          h("p.report", found.report || h("span.muted", "No report.")),
-        ],
+        !isRepeated && reportBlocks(found, "No report."),
       );
     };
     const region = { tabIndex: 0, role: "region", "aria-label": "Reports and marks" };

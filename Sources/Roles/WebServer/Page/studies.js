@@ -10,6 +10,7 @@ import {
   kind,
   patient,
   quotes,
+  reportBlocks,
   studyDate,
 } from "/cases.js";
 import { button, h, joined, link, table } from "/dom.js";
@@ -140,7 +141,9 @@ export function timeline(studies, selection) {
       doubtBanner(first),
       visitLine(study),
       cards(study, selection),
-      reports(study).map((report) => h("div", h("h3", "Report"), h("p.report", report))),
+      reports(study).map((text) =>
+        h("div", reportBlocks(study.find(({ report }) => report === text))),
+      ),
     );
   };
   return [studies.flat().some((one) => one.open_doubt) && doubtNote(), studies.map(section)];

@@ -129,7 +129,8 @@ extension [Label] {
   /// All labels as one short line. A report has only its beginning, and a removal no value.
   public var preview: String {
     map { label in
-      let value = label.value.prefix(60).map { $0.isNewline ? " " : $0 }
+      let mark = label.isDraft ? Label.draftMark : ""
+      let value = (mark + label.value.prefix(60)).map { $0.isNewline ? " " : $0 }
       return "\(label.key)=\(value.isEmpty ? LabelColumns.removal : String(value))"
         + (label.value.dropFirst(60).isEmpty ? "" : "…")
     }.joined(separator: ", ")

@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Messages
 import SiteMessages
+import Words
 
 /// The label `report` (docs/formats/labels.md#reports).
 extension Label {
@@ -42,8 +43,8 @@ extension Label {
     isUnnamedReport && (0...3).contains(Self.cutReportBytes - value.utf8.count)
   }
 
-  /// Whether the text of a file was cut only because the cluster was at level 1.
-  public var awaitsWholeText: Bool { edition?.isPartial == true && !isLongReport }
+  /// Whether format 1 or 2 has read the text of a file, without its status and its structure.
+  public var awaitsReading: Bool { edition?.status == .ofFile }
 
   /// An upper bound for the encoded size of a report's edition and key.
   public var detailBytes: Int {
@@ -55,6 +56,8 @@ extension Label {
     return isReport && (edition.date.isEmpty || Self.isDate(edition.date))
       && edition.id.utf8.count <= Self.maximumValueBytes / 4
       && (isTextOfFile || edition.replaces.isEmpty)
+      && edition.sections.count <= ReportRecord.maximumSections && edition.language.utf8.count <= 3
+      && edition.sender.utf8.count <= Self.maximumKeyBytes * 2
   }
 
   /// Whether this report has all the text of another one.
@@ -105,28 +108,41 @@ extension ReportEdition {
     return (date.prefix(count), status.rawValue) < (other.date.prefix(count), other.status.rawValue)
   }
 
-  private static let statusNames: [(status: ReportStatus, name: String)] = [
-    (.preliminary, "preliminary"), (.final, "final"), (.corrected, "corrected"),
-    (.withdrawn, "withdrawn"),
-  ]
-
   /// The key of the row of labels.csv that describes the report in the next row. No label has it.
   package static let exportKey = "report edition"
 
   /// The edition as a JSON object, for an export.
   package var text: String {
-    let name = Self.statusNames.first { $0.status == status }?.name ?? ""
-    let object: JSONObject = ["id": .string(id), "date": .string(date), "status": .string(name)]
+    var object: JSONObject = [
+      "id": .string(id), "date": .string(date), "status": .string(status.stated?.rawValue ?? ""),
+    ]
+    if isPartial { object["partial"] = true }
+    if !language.isEmpty { object["language"] = .string(language) }
+    if !sender.isEmpty { object["sender"] = .string(sender) }
+    if !sections.isEmpty {
+      let places = sections.map { "\($0.role.stated?.rawValue ?? "other"):\($0.start)" }
+      object["sections"] = .string(places.joined(separator: " "))
+    }
     return object.line
   }
 
   /// Parses the ``text`` of an edition.
   package init?(text: String) {
     guard let object = JSONObject(parsing: Array(text.utf8)), let id = object.string("id"),
-      let date = object.string("date"),
-      let named = Self.statusNames.first(where: { $0.name == object.string("status") })
+      let date = object.string("date"), let name = object.string("status")
     else { return nil }
-    self.init(id: id, date: date, status: named.status)
+    let status = ReportRecord.Status(rawValue: name).map { ReportStatus($0) }
+    guard status != nil || name.isEmpty else { return nil }
+    self.init(id: id, date: date, status: status ?? .unspecified)
+    if case .bool(true)? = object["partial"] { isPartial = true }
+    language = object.string("language") ?? ""
+    sender = object.string("sender") ?? ""
+    for place in (object.string("sections") ?? "").split(separator: " ") {
+      let parts = place.split(separator: ":")
+      guard parts.count == 2, let start = UInt32(parts[1]) else { return nil }
+      let role = ReportRole(SectionRole(rawValue: String(parts[0])))
+      sections.append(ReportSection(role: role, start: start))
+    }
   }
 }
 

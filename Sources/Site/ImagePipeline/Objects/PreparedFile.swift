@@ -226,6 +226,12 @@ public struct PreparedFile: Sendable {
       let stored = [label].storedForm(naming)
       description.identity?.metadata?.labels = stored.labels
       longReports += stored.reports
+    } else if whole == nil, DicomUID.mayHaveReport(summary.classUID),
+      object.reportStatus == .preliminary
+    {
+      // The file is damaged or too large to read, but handovers must know that it is a draft.
+      let unread = ReportRecord(status: .preliminary, isPartial: true)
+      description.identity?.metadata?.labels = [Label(report: unread, of: object)]
     }
   }
 

@@ -1,4 +1,5 @@
 import Cases
+import Dicom
 import Messages
 import RPC
 import SiteMessages
@@ -8,11 +9,13 @@ import SiteMessages
 /// The catalogue joins all reports that apply, also those of the whole patient, which may be about
 /// another study. Only the labels of a file tell them apart.
 package struct HandedReports: Sendable {
-  private(set) var texts: [String] = []
+  private(set) var reports: [ReportRecord] = []
   /// Whether a preliminary report is left out.
   private(set) var hasDraft = false
-
-  private static let separator: [UInt8] = [10, 10]
+  /// Whether a report is left out because its status has not been read since an upgrade.
+  private(set) var hasUnread = false
+  /// The ids of the files that are such reports. The recipient does not get them either.
+  private(set) var leftOutFiles: Set<[UInt8]> = []
 
   /// Returns the reports of these series, by the ids of their studies.
   package static func all(of series: [SeriesFiles], at site: Site) async throws
@@ -25,86 +28,76 @@ package struct HandedReports: Sendable {
     return all
   }
 
-  /// Reads the labels of files, the smallest first, until they explain the catalogue's texts.
+  /// Reads the labels of each file that may be a report. Then it reads those of other files, the
+  /// smallest first, until they explain the catalogue's reports.
   private static func read(of study: [SeriesFiles], at site: Site) async throws -> HandedReports {
-    let stated: [String] = study.compactMap { $0.row.series.labels[Label.report] }
-    let joined: [[UInt8]] = stated.distinct.map { Array($0.utf8) }
-    var files: [FileEntry] = []
-    for series in study {
-      files += series.files.filter { $0.metadata?.width == 0 }
-      if let picture = series.files.first(where: { $0.metadata?.width != 0 }) {
-        files.append(picture)
-      }
+    var joined: [Label] = []
+    var documents: [FileEntry] = []
+    var others: [FileEntry] = []
+    for series in study where !series.row.metadata.pseudonymised {
+      joined += series.row.series.reportLabels.filter { !joined.contains($0) }
+      documents += series.files.filter(mayBeReport)
+      others += series.files.filter { $0.metadata?.width == 0 && !mayBeReport($0) }
+      others += series.files.filter { $0.metadata?.width != 0 }.prefix(1)
     }
-    files.sort { ($0.metadata?.fileBytes ?? 0) < ($1.metadata?.fileBytes ?? 0) }
+    others.sort { ($0.metadata?.fileBytes ?? 0) < ($1.metadata?.fileBytes ?? 0) }
+    var handed = HandedReports()
     var labels: [Label] = []
     var failure: RPCError?
-    for file in files {
-      if explain(labels, joined) { break }
+    func areExplained() -> Bool { joined.allSatisfy { whole in labels.contains { $0.stands(for: whole) } } }
+    for (at, file) in (documents + others).enumerated() {
+      if at >= documents.count, areExplained() { break }
       do {
         let (call, header) = try await site.file(GetFileRequest(fileID: file.fileID))
         call.cancel()
-        let given: [Label] = header.metadata?.labels ?? []
-        for label in given where label.isReport && !labels.contains(label) { labels.append(label) }
-      } catch let error as RPCError where error.concernsOneFile {
+        let given: [Label] = (header.metadata?.labels ?? []).filter(\.isReport)
+        if given.contains(where: { $0.isTextOfFile && ($0.isDraft || $0.awaitsReading) }) {
+          handed.leftOutFiles.insert(file.fileID)
+        }
+        labels += given.filter { !labels.contains($0) }
+      } catch let error as RPCError where error.concernsOneFile && at >= documents.count {
         failure = error
       }
     }
-    if let failure, !explain(labels, joined) { throw failure }
+    if let failure, !areExplained() { throw failure }
+    handed.choose(among: labels, joined: joined)
+    return handed
+  }
+
+  private static func mayBeReport(_ file: FileEntry) -> Bool {
+    DicomUID.mayHaveReport(file.metadata?.dicom?.classUid ?? "")
+  }
+
+  /// - Parameter joined: the catalogue's reports, which have their whole texts. They lack a report
+  ///   that a later one has replaced.
+  private mutating func choose(among labels: [Label], joined: [Label]) {
     let replaced = Set(labels.flatMap { $0.edition?.replaces ?? [] })
-    var reports = HandedReports()
-    for label in labels where label.level != .patient {
-      if label.isTextOfFile, replaced.contains(label.edition?.id ?? "") { continue }
-      if label.edition?.status == .preliminary {
-        reports.hasDraft = true
-      } else if let whole = wholeText(of: label, in: joined) {
-        reports.texts.append(whole)
+    let own = labels.filter {
+      $0.level != .patient && !($0.isTextOfFile && replaced.contains($0.edition?.id ?? ""))
+    }
+    hasDraft = own.contains(where: \.isDraft)
+    hasUnread = own.contains(where: \.awaitsReading)
+    for label in own where !label.isDraft && !label.awaitsReading {
+      let texts = joined.filter { label.stands(for: $0) }.values(of: Label.report)
+      guard let whole = texts.first else { continue }
+      // Another report has the same beginning and the same size, so only the beginning is certain.
+      let text = texts.count > 1 ? label.value : whole
+      if !reports.contains(where: { $0.text == text }) {
+        reports.append(ReportRecord(text: text, edition: label.edition))
       }
     }
-    return reports
   }
+}
 
-  /// Whether the joined texts consist of nothing but these reports.
-  private static func explain(_ labels: [Label], _ joined: [[UInt8]]) -> Bool {
-    for text in joined {
-      let found: [Range<Int>] = labels.flatMap { places(of: $0, in: text) }
-      var end = -separator.count
-      for place in found.sorted(by: { $0.lowerBound < $1.lowerBound })
-      where place.lowerBound <= end + separator.count {
-        end = max(end, place.upperBound)
-      }
-      if end < text.count { return false }
+extension Label {
+  /// Whether this label of a file stands for a report of the catalogue. The label of a long report
+  /// has only its beginning.
+  fileprivate func stands(for whole: Label) -> Bool {
+    guard edition?.status == whole.edition?.status else { return false }
+    guard isLongReport else {
+      return whole.value == value || mayBeCut && whole.value == value + Self.reportHeadMark
     }
-    return true
-  }
-
-  /// Returns the whole text of a report, or nil if the catalogue lacks it because a later one has
-  /// replaced it.
-  private static func wholeText(of label: Label, in joined: [[UInt8]]) -> String? {
-    if label.mayBeCut { return label.value + Label.reportHeadMark }
-    var found: Set<[UInt8]> = []
-    for text in joined {
-      for place in places(of: label, in: text) { found.insert(Array(text[place])) }
-    }
-    guard let bytes = found.first else { return nil }
-    // Another report has the same beginning and the same size, so only the beginning is certain.
-    return found.count > 1 ? label.value : String(decoding: bytes, as: UTF8.self)
-  }
-
-  /// Returns where a joined text has a whole report with the beginning and the size of a label's.
-  /// The label of a long report has only its beginning.
-  private static func places(of label: Label, in text: [UInt8]) -> [Range<Int>] {
-    let mark = label.isLongReport ? Label.reportHeadMark.utf8.count : 0
-    let head: [UInt8] = Array(label.value.utf8.dropLast(mark))
-    let size = label.isLongReport ? Int(label.textBytes) : head.count
-    guard !head.isEmpty, size <= text.count else { return [] }
-    var found: [Range<Int>] = []
-    for start in 0...(text.count - size)
-    where start == 0 || (start >= 2 && text[start - 1] == 10 && text[start - 2] == 10) {
-      let end = start + size
-      let isEnd = end == text.count || text[end...].starts(with: separator)
-      if isEnd, text[start...].starts(with: head) { found.append(start..<end) }
-    }
-    return found
+    return whole.value.utf8.count == textBytes
+      && whole.value.utf8.starts(with: value.utf8.dropLast(Self.reportHeadMark.utf8.count))
   }
 }

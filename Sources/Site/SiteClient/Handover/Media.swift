@@ -24,6 +24,8 @@ package struct BrowsableCounts: Sendable {
   package var undrawn = 0
   /// The number of files that were damaged when they were stored.
   package var damaged = 0
+  /// The number of files that are left out because they are not known to be final reports.
+  package var drafts = 0
 }
 
 /// Studies as on a patient's CD: DICOM files with their DICOMDIR, and an index page with pictures
@@ -112,17 +114,19 @@ package struct Media: BrowsableExport {
       files.study = series.row.dicom
       // A slow browser must hold little of the daemon's memory.
       let step = site.isServer ? 1 : Self.filesPerCall
-      for start in stride(from: 0, to: series.files.count, by: step) {
-        try await files.add(Array(series.files[start...].prefix(step)))
+      let own = reports[series.row.file.studyID]
+      let given = series.files.filter { own?.leftOutFiles.contains($0.fileID) != true }
+      counts.drafts += series.files.count - given.count
+      for start in stride(from: 0, to: given.count, by: step) {
+        try await files.add(Array(given[start...].prefix(step)))
       }
       let slides = series.slides
       let shown = StudyPage.shown(of: slides)
       let drawn = try await zip.addPictures(
         shown.map { $0.request(among: slides.count) }, in: "pictures/\(number + 1)", from: site
       ).compactMap { $0?.path }
-      let own = reports[series.row.file.studyID]
       page.add(series.row, sources: drawn, of: slides.count, reports: own)
-      counts.ids.formUnion(series.files.flatMap(\.subjectIDs))
+      counts.ids.formUnion(given.flatMap(\.subjectIDs))
       counts.pictures += drawn.count
       counts.undrawn += shown.count - drawn.count
     }

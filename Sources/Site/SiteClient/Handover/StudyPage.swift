@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import Messages
 import SiteMessages
 
@@ -89,10 +90,20 @@ package struct StudyPage {
     let titles = [rows[0].dicom.studyDescription, kinds.joined(separator: ", "), "Examination"]
     let isShifted = rows[0].metadata.pseudonymised
     let date = isShifted ? "" : plainDate(rows[0].dicom.studyDate)
-    let whole: [String] = study.flatMap { $0.reports?.texts ?? [] }.distinct
-    let hasDraft = study.contains { $0.reports?.hasDraft == true }
-    let draft: Markup = "<p>A report is not final yet, and is not shown here.</p>"
-    let documents = study.count { $0.figure == nil }
+    let handed = study.first?.reports ?? HandedReports()
+    let draft: Markup = """
+      <p>A report is not final yet, and is not shown here. It is left out of the files too.</p>
+      """
+    let unread: Markup = """
+      <p>A report is left out, because the archive has not checked yet whether it is final. Please \
+      ask again later.</p>
+      """
+    let former: Markup = "<p>An earlier draft of a report is left out.</p>"
+    let hasFormer = !handed.leftOutFiles.isEmpty && !handed.hasDraft && !handed.hasUnread
+    let documents = study.count {
+      $0.figure == nil
+        && !($0.row.series.files == 1 && handed.leftOutFiles.contains($0.row.file.fileID))
+    }
     let further: Markup = """
       <p class="muted">The original files also have \(documents) \
       \(documents == 1 ? "document" : "documents") without pictures.</p>
@@ -103,13 +114,24 @@ package struct StudyPage {
       <h2>\(titles.distinct[0])</h2>
       <p class="muted">\([person, date].distinct.joined(separator: " · "))</p>
       </header>
-      \(whole.map { Markup("<div><h3>Report</h3>\n<p class=\"text\">\($0)</p></div>\n") })
-      \(draft.only(if: hasDraft))
+      \(handed.reports.map { Self.markup(of: $0) })
+      \(draft.only(if: handed.hasDraft))\(unread.only(if: handed.hasUnread))\
+      \(former.only(if: hasFormer))
       <div class="grid">
       \(study.compactMap(\.figure))
       </div>
       \(further.only(if: documents > 0))
       </section>
+
+      """
+  }
+
+  private static func markup(of report: ReportRecord) -> Markup {
+    let about = [report.status?.rawValue ?? "", plainDate(String(report.time.prefix(8)))].distinct
+    let line: Markup = "<p class=\"muted\">\(about.joined(separator: " · "))</p>"
+    return """
+      <div><h3>Report</h3>\(line.only(if: !about.isEmpty))
+      <p class="text">\(report.text)</p></div>
 
       """
   }
