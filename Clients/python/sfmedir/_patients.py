@@ -13,6 +13,7 @@ STUDY = ["study_id", "date", "modalities", "description", "accession", "series",
 STUDY_COLUMNS = ["patient_id", *TRAITS, *STUDY, "stated_patient", "stated_name", "holds"]
 DOUBT_COLUMNS = ["reason", "text", "patient_id", *TRAITS]
 DOUBT_COLUMNS += [f"other_{key}" for key in ["patient_id", *TRAITS]] + ["to_merge", "to_split"]
+DOUBT_COLUMNS += ["announced"]
 STUDY_DOUBT_COLUMNS = ["study_id", "reason", "text", "advice", "answers", "waiting", "patient_id"]
 STUDY_DOUBT_COLUMNS += [*TRAITS, "other_study_id", "other_patient_id"]
 
@@ -43,7 +44,8 @@ class Patients:
         """A row for each pair that may be one person, and for each patient who may be two.
 
         Decide one with `merge(row.to_merge)` or `split(row.to_split)`. `attrs["withheld"]` counts
-        the doubts about withheld patients, which only the command line shows.
+        the doubts about withheld patients, which only the command line shows. If the hospital's
+        system has caused the doubt, `announced` has its values; a merge accepts them.
         """
         answer = self._json("GET", "doubts")
         table = pd.DataFrame([_doubt(one) for one in answer["doubts"]], columns=DOUBT_COLUMNS)
@@ -128,7 +130,7 @@ def _doubt(doubt: dict[str, Any]) -> dict[str, Any]:
     first, other = doubt["patients"][0], doubt["patients"][-1]
     if other is first:
         leaving = (one["stated"] for one in first["studies"] if one["study_id"] in doubt["split"])
-        other = next(leaving, {})
+        other = next(iter(doubt.get("announced") or leaving), {})
     others = {f"other_{key}": other.get(key, "") for key in ["patient_id", *TRAITS]}
     return {**first, **doubt, **others, "to_merge": doubt["merge"], "to_split": doubt["split"]}
 

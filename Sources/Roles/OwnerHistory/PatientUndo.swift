@@ -51,7 +51,9 @@ extension PatientRegister {
       }
       draft.patients.placed[id] = draft.patients.placed[id] ?? []
     }
-    for id in ids where self[id]?.doubtedPatients.isEmpty == false {
+    for id in ids {
+      guard let record = self[id], !record.doubtedPatients.isEmpty || record.doubtedChange != nil
+      else { continue }
       try await PatientObjections(self).extend(around: id)
     }
   }

@@ -29,7 +29,8 @@ struct PatientActs {
       throw RPCError(
         .invalidArgument, "a change needs subjects; only a merge and a move have 'into'")
     }
-    let limit = [.merge, .confirm].contains(act) ? patientsAtOnce : PatientRegister.studiesAtOnce
+    let isOfPatients = [.merge, .confirm, .acceptAnnouncements, .rejectAnnouncements].contains(act)
+    let limit = isOfPatients ? patientsAtOnce : PatientRegister.studiesAtOnce
     guard request.subjects.count <= limit else {
       throw RPCError(
         .invalidArgument, "name at most \(limit) subjects at once, and the others afterwards")
@@ -70,6 +71,12 @@ struct PatientActs {
       ids = [into]
     } else if act == .confirm {
       ids = try confirm(named.map(patient))
+    } else if act == .acceptAnnouncements {
+      ids = try Set(named.map(patient)).sorted()
+      for id in ids { try await acceptChange(of: id) }
+    } else if act == .rejectAnnouncements {
+      ids = try Set(named.map(patient)).sorted()
+      for id in ids { register.edit(id) { $0.rejectChange() } }
     } else {
       ids = [try await move(try studies(in: named), to: into, &outcome)]
     }
@@ -132,12 +139,22 @@ struct PatientActs {
       throw RPCError(.invalidArgument, "two of these names are one patient; split its studies")
     }
     for id in ids {
+      let merged = ids.filter { $0 != id }.flatMap { register[$0]?.formerIDs ?? [] }
       register.edit(id) { record in
+        record.doubts.removeAll { merged.contains($0.otherPatient) }
         if ids.count == 1 { record.propose(splits: []) }
         for other in ids where other != id { record.separate(from: other) }
       }
     }
     return ids
+  }
+
+  private func acceptChange(of id: PatientID) async throws {
+    guard let change = register[id]?.doubtedChange else { return }
+    register.edit(id) { $0.doubtedChange = nil }
+    try await register.announce(change.present, former: change.former.map { [$0] } ?? [], of: id)
+    // Merges may wait for the new ids.
+    _ = try await WaitingRoom(draft).messages(naming: register[id]?.patientIDs ?? [])
   }
 
   /// Gives studies to another patient, or to a new one for nil. Returns that patient.

@@ -178,6 +178,9 @@ struct DueSurvey {
     study.birthDates = record.confirmed.map(\.birthDate)
     study.possibleBirthDates = record.doubtedPatients.flatMap { register[$0]?.confirmed ?? [] }
       .map(\.birthDate)
+    if let doubted = record.doubtedChange?.present {
+      study.possibleBirthDates.append(doubted.birthDate)
+    }
     let period = RetentionPeriod(of: study, under: rules)
     for name in period.rules { byRule[name, default: 0] += 1 }
 

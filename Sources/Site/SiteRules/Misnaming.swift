@@ -28,7 +28,7 @@ extension PatientRecord {
   }
 
   /// Whether a similar patient is known. Any value may then be the one that tells the two apart.
-  private var hasRival: Bool { !strangers.isEmpty || !doubtedPatients.isEmpty }
+  var hasRival: Bool { !strangers.isEmpty || !doubtedPatients.isEmpty }
 
   private func mayBe(_ alias: PatientTraits, statedAs stated: PatientTraits) -> Bool {
     if alias.difference(from: stated, isStrict: hasRival) == nil { return true }

@@ -51,13 +51,15 @@ public enum PatientMatch {
     -> PatientTraits?
   {
     let all = record.traits
-    guard !record.hasSeveralPeople, !stated.id.isEmpty,
-      let known = all.first(where: { fits($0, stated) })
-    else { return nil }
+    guard !record.hasSeveralPeople, !stated.id.isEmpty else { return nil }
+    guard let known = all.first(where: { fits($0, stated) }) else {
+      return record.hasRival ? nil : record.announcedAlias(admitting: stated)
+    }
     let identified = all.filter { !$0.isUnidentified && !($0.nameKey + $0.birthDate).isEmpty }
     if identified.isEmpty || identified.contains(known) { return known }
-    // The id of a patient who has been identified may now be that of the next emergency.
-    if known.isUnidentified { return nil }
+    // The id of a patient who has been identified may now be that of the next emergency, unless
+    // the hospital has said whose it is.
+    if known.isUnidentified { return record.announcedAlias(admitting: stated) }
     return identified.contains { $0.personalDifferences(from: stated).isEmpty } ? known : nil
   }
 

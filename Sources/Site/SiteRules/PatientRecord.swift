@@ -31,7 +31,28 @@ extension PatientRecord: TypedValue {
     if before.hasSeveralPeople != after.hasSeveralPeople, [.identify, .undo].contains(action) {
       parts.append(after.hasSeveralPeople ? "may be several people" : "is one person")
     }
+    parts += announcedChanges(from: before, to: after)
     return parts.isEmpty ? nil : parts.joined(separator: "; ")
+  }
+
+  private static func announcedChanges(from before: Self, to after: Self) -> [String] {
+    var parts: [String] = []
+    if let old = before.aliases.first, let new = after.aliases.first, !old.hasValues(of: new),
+      old.isAnnounced || new.isAnnounced
+    {
+      parts.append(
+        new.isAnnounced ? "has the values that were announced" : "lost the announced values")
+    }
+    func doubted(_ record: Self) -> [[UInt8]] {
+      record.doubts.filter { $0.announced != nil }.map { $0.encoded() }
+        + (record.doubtedChange.map { [$0.mark] } ?? [])
+    }
+    if !doubted(after).without(doubted(before)).isEmpty {
+      parts.append("an announced change is in doubt")
+    } else if doubted(after) != doubted(before) {
+      parts.append("the doubt about an announced change has ended")
+    }
+    return parts
   }
 
   private static func short(_ ids: [[UInt8]]) -> String {
@@ -79,17 +100,25 @@ extension PatientRecord {
 
   /// Adds an alias, or completes the one that it fits. Returns false if the record is full.
   ///
+  /// An announced alias is kept exactly, and an earlier alias does not displace it from the front.
+  ///
   /// - Parameter isPresent: whether it comes before the others.
   @discardableResult
   public mutating func add(_ alias: PatientAlias, isPresent: Bool = false) -> Bool {
     if alias == PatientAlias() { return true }
     var own = confirmed
     var others = unconfirmed
+    func standsFor(_ known: PatientAlias) -> Bool {
+      alias.isAnnounced ? known.hasValues(of: alias) : PatientMatch.fits(known, alias)
+    }
     if alias.isUnconfirmed {
       others.append(alias)
-    } else if let at = own.firstIndex(where: { PatientMatch.fits($0, alias) }) {
-      own[at].complete(with: alias)
-      if isPresent { own.insert(own.remove(at: at), at: 0) }
+    } else if let at = own.firstIndex(where: standsFor) {
+      if alias.isAnnounced { own[at].isAnnounced = true }
+      if !own[at].isAnnounced { own[at].complete(with: alias) }
+      if isPresent, alias.isAnnounced || !own[0].isAnnounced {
+        own.insert(own.remove(at: at), at: 0)
+      }
     } else {
       guard own.count < Limits.aliases else { return false }
       own.insert(alias, at: isPresent ? 0 : own.count)
@@ -111,14 +140,19 @@ extension PatientRecord {
   }
 
   /// Proposes a merge, unless one with this patient is proposed already.
-  public mutating func doubt(_ other: PatientID, because reason: DoubtReason) {
+  ///
+  /// - Parameter announced: the values of an announced merge, which replaces another proposal.
+  public mutating func doubt(
+    _ other: PatientID, because reason: DoubtReason, announced: PatientAlias? = nil
+  ) {
+    if announced != nil { doubts.removeAll { $0.otherPatient == other.bytes } }
     guard !doubtedPatients.contains(other) else { return }
     if doubtedPatients.count >= Limits.doubts,
       let oldest = doubts.firstIndex(where: { !$0.otherPatient.isEmpty })
     {
       doubts.remove(at: oldest)
     }
-    doubts.append(PatientDoubt(reason: reason, otherPatient: other.bytes))
+    doubts.append(PatientDoubt(reason: reason, otherPatient: other.bytes, announced: announced))
   }
 
   /// Replaces the proposed splits by the first ones of these.
@@ -145,13 +179,16 @@ extension PatientRecord {
     }
     var record = Self(
       doubts: reverted(\.doubts), strangers: reverted(\.strangers), mergedInto: before.mergedInto,
-      formerIDs: reverted(\.formerIDs))
+      formerIDs: reverted(\.formerIDs),
+      doubtedChange: doubtedChange == after.doubtedChange ? before.doubtedChange : doubtedChange,
+      rejectedChanges: reverted(\.rejectedChanges))
     if before.aliases == after.aliases {
       record.aliases = aliases
       return record
     }
     func forms(of alias: PatientAlias, in record: Self) -> [PatientAlias] {
-      record.aliases.filter {
+      if alias.isAnnounced { return record.aliases.filter { $0 == alias } }
+      return record.aliases.filter {
         $0.isUnconfirmed == alias.isUnconfirmed && PatientMatch.fits($0, alias)
       }
     }
@@ -163,6 +200,9 @@ extension PatientRecord {
     }
     for alias in former + aliases(missingIn: after) + unconfirmed.without(after.aliases) {
       record.add(alias)
+    }
+    for alias in confirmed.without(after.aliases) where alias.isAnnounced {
+      record.add(alias, isPresent: alias == aliases.first)
     }
     return record
   }
@@ -176,6 +216,13 @@ extension PatientAlias {
       birthDate: Patient.birthDate(from: dicom?.birthDate ?? "").shortened(toBytes: 16),
       name: dicom?.patientName.shortened(toBytes: 256) ?? "",
       sex: dicom?.sex.shortened(toBytes: 16) ?? "")
+  }
+
+  /// Whether both are equal in all but their origin.
+  package func hasValues(of other: PatientAlias) -> Bool {
+    var own = self
+    own.isAnnounced = other.isAnnounced
+    return own == other
   }
 
   /// Takes the values that the other alias states and this one lacks, and the fuller name.

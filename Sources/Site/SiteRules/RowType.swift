@@ -68,6 +68,7 @@ public struct RowType: Sendable {
   /// All types that this version knows.
   public static let all: [RowType] = [
     PatientRecord.rowType, StudyDoubts.rowType, SharesExamined.rowType,
+    AnnouncementLog.rowType,
     DerivedAttributes.rowType, PictureSamples.rowType,
     Tombstones.rowType, KeptOut.rowType,
     ReviewDecision.rowType, ReviewWork.rowType, UnknownDiagnoses.rowType,

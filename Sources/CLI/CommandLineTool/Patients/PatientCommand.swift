@@ -31,9 +31,9 @@ struct PatientShowCommand: ClusterCommand {
 
       JSON: a line {"type":"patient"} for each with patient_id, patient, issuer, patient_name, \
       birth_date, sex, aliases, different_from, withheld, holds, studies. Without a name: a line \
-      {"type":"doubt"} for each with reason, text, patients, and the arguments merge and split \
-      that decide it; and a line {"type":"study_doubt"} for each doubt about a study with reason, \
-      text, advice, study_id, other_study_id, patients, waiting, answers.
+      {"type":"doubt"} for each with reason, text, patients, announced, and the arguments merge \
+      and split that decide it; and a line {"type":"study_doubt"} for each doubt about a study \
+      with reason, text, advice, study_id, other_study_id, patients, waiting, answers.
 
       Exit codes: 0; 66 a name is unknown.
       """)
@@ -167,20 +167,22 @@ struct PatientMoveCommand: ClusterCommand {
 struct PatientDecideCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "decide",
-    abstract: "Answer the doubt about a study.",
+    abstract: "Answer the doubt about a study or an announced change.",
     discussion: """
       'sfmedir patient show' lists the studies in doubt. The answer confirm says that the study is \
       right as it is filed. The answers accept and reject say whether the reports and diagnoses \
-      that wait for a decision belong to the study.
+      that wait for a decision belong to the study, or whether a patient gets the change that the \
+      hospital's system has announced.
 
       EXAMPLE
         sfmedir patient decide A2026-0113 confirm
+        sfmedir patient decide 4711 accept
 
       JSON: the line of 'sfmedir patient merge', which also has the same exit codes.
       """)
 
   @OptionGroup var connection: ConnectionOptions
-  @Argument(help: "The id of a study (12 digits are enough), its UID, or its accession number.")
+  @Argument(help: "The id, UID or accession number of a study, or the id of a patient.")
   var study: String
   @Argument(help: "The answer: confirm, accept or reject.") var answer: String
   @OptionGroup var confirmation: Confirmation

@@ -28,6 +28,7 @@ struct PatientSheet {
         $0.otherPatient.isEmpty
           ? "may be several people" : "may be the same person as \($0.otherPatient.shortID)"
       }
+      if let change = record.doubtedChange { notes.append("announced, in doubt: \(change.text)") }
       notes += record.strangers.map { "is not \($0.shortID)" }
     }
     notes += report.holds.map(\.text)
@@ -61,6 +62,16 @@ struct PatientSheet {
         report, column: ("proposal", { doubt.studyIDs.contains($0.studyID) ? "split off" : "" }))
     }
     let words = { (ids: [[UInt8]]) in ids.map(\.shortID).joined(separator: " ") }
+    for (title, alias) in zip(["announced:", "formerly: "], doubt.announced) {
+      output.print(printable("\(title)  \(alias.text)"))
+    }
+    if !doubt.announced.isEmpty { output.print() }
+    if doubt.patients.count == 1, !doubt.announced.isEmpty {
+      let command = "sfmedir patient decide \(words(doubt.namesToMerge))"
+      output.print("if it is this person:  \(command) accept")
+      output.print("if not:                \(command) reject")
+      return output.print()
+    }
     output.print("if one person:        sfmedir patient merge \(words(doubt.namesToMerge))")
     output.print("if different people:  sfmedir patient split \(words(doubt.namesToSplit))")
     output.print()

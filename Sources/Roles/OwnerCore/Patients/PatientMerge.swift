@@ -75,8 +75,11 @@ package struct PatientMerge {
   }
 
   /// Gives the survivor all studies that a merged patient still has.
-  package static func complete(_ source: PatientID, by committer: Committer) async throws {
+  package static func complete(
+    _ source: PatientID, by committer: Committer, isAnnounced: Bool = false
+  ) async throws {
     try await committer.attempting { draft in
+      draft.patients.isAnnounced = isAnnounced
       let register = PatientRegister(draft)
       try await draft.load([source.bytes], .samples)
       let target = register.survivor(of: source)
@@ -98,10 +101,16 @@ package struct PatientMerge {
         .severalPatients,
         "the studies of the patient \(id.shortID) may be of several people; decide that first")
     }
-    let leaving = register[source] ?? PatientRecord()
+    var leaving = register[source] ?? PatientRecord()
     var record = register[target] ?? PatientRecord()
+    let wasAnnounced = leaving.doubts.contains {
+      $0.otherPatient == target.bytes && $0.announced != nil
+    }
+    if draft.patients.isAnnounced || wasAnnounced, let id = leaving.patientIDs.first {
+      leaving.markAnnounced(id)
+    }
     for alias in leaving.aliases where keepsAliases {
-      guard record.add(alias) else {
+      guard record.add(alias, sparing: { register.statedAliases(of: [source, target]) }) else {
         throw RPCError(
           .severalPatients,
           "a patient may have \(PatientRecord.Limits.aliases) aliases; move the studies instead")
@@ -109,10 +118,15 @@ package struct PatientMerge {
     }
     record.formerIDs = (leaving.formerIDs + record.formerIDs + [source.bytes])
       .suffix(PatientRecord.Limits.formerIDs)
-    for doubt in leaving.doubts {
+    for doubt in leaving.doubts where doubt.announced == nil {
       if let other = PatientID(doubt.otherPatient) { record.doubt(other, because: doubt.reason) }
     }
+    let announced = (leaving.doubts + record.doubts).filter { $0.announced != nil }
     for other in leaving.strangers.compactMap({ PatientID($0) }) { record.separate(from: other) }
+    for doubt in announced {
+      guard let other = PatientID(doubt.otherPatient) else { continue }
+      record.doubt(other, because: doubt.reason, announced: doubt.announced)
+    }
     let own = record.formerIDs + [target.bytes]
     record.doubts.removeAll { own.contains($0.otherPatient) }
     record.strangers.removeAll(where: own.contains)

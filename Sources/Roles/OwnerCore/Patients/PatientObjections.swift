@@ -72,8 +72,8 @@ package struct PatientObjections {
       if draft.before(.patient(id)).version > 0 { try await register.loadObjects(of: [id]) }
       all = Set(register.studies(of: id).map { PatientConsent(of: $0, in: draft) })
     }
-    try await register.survey(register.searchTokens(for: record.unconfirmed))
-    for alias in record.unconfirmed {
+    try await register.survey(register.searchTokens(for: record.possibleIDs))
+    for alias in record.possibleIDs {
       let consent = PatientConsent(id: alias.id, draft.naming)
       // If a stored patient has the id, the doubt between the two decides.
       guard register.holders(of: consent.token.bytes).isEmpty,
@@ -98,7 +98,16 @@ package struct PatientObjections {
   /// - Parameter hasObjected: whether the person has objected under a consent that the patient no
   ///   longer has.
   package func extend(around id: PatientID, hasObjected: Bool = false) async throws {
-    let all = try await consents(around: id)
+    try await extend(over: consents(around: id), hasObjected: hasObjected)
+  }
+
+  /// Withholds all these Patient IDs if one of them is withheld. They need no stored patient.
+  package func extend(over ids: [String]) async throws {
+    try await extend(
+      over: Set(ids.map { PatientConsent(id: $0, draft.naming) }), hasObjected: false)
+  }
+
+  private func extend(over all: Set<PatientConsent>, hasObjected: Bool) async throws {
     try await register.survey(all.map(\.token.bytes))
     for consent in all { draft.depend(on: .consent(consent.token)) }
     guard hasObjected || all.contains(where: isWithheld) else { return }

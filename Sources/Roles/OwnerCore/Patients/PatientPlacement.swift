@@ -130,7 +130,7 @@ struct PatientPlacement {
     let id = try await patient(of: study)
     if let record = register[id], !record.hasSeveralPeople {
       own = record.confirmed
-      if record.alias(fitting: stated) != nil {
+      if record.alias(fitting: stated) != nil || record.admits(stated) {
         if addAliases(to: id) { try await register.relate(id) }
         return
       }

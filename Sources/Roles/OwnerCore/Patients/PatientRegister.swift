@@ -99,9 +99,16 @@ package struct PatientRegister {
     try await load(record.doubtedPatients)
     try await load(record.doubtedPatients.map(survivor))
     var seen: Set<PatientID> = [id]
-    return record.doubts.compactMap { doubt in
+    let announced = record.doubts.filter { $0.announced != nil }
+    return (announced + record.doubts).compactMap { doubt -> PatientDoubt? in
       guard let other = PatientID(doubt.otherPatient).map(survivor), seen.insert(other).inserted,
-        hasStudies(other), !areStrangers(id, other), let theirs = self[other],
+        hasStudies(other)
+      else { return nil }
+      // A decision of staff ends such a doubt, so this one is later than any.
+      if let values = doubt.announced {
+        return PatientDoubt(reason: doubt.reason, otherPatient: other.bytes, announced: values)
+      }
+      guard !areStrangers(id, other), let theirs = self[other],
         let reason = PatientMatch.doubt(between: record, and: theirs)
           ?? (doubt.reason == .corrected ? .corrected : nil)
       else { return nil }
@@ -168,7 +175,7 @@ package struct PatientRegister {
 
   package func write(_ record: PatientRecord, of id: PatientID, isAdopted: Bool) {
     let marks: [[UInt8]] = [
-      isAdopted ? Self.adoptedMark : [], record.doubts.isEmpty ? [] : Self.doubtMark,
+      isAdopted ? Self.adoptedMark : [], record.hasDoubts ? Self.doubtMark : [],
     ]
     draft[.patient(id)].set(record, parent: .patient(id), tokens: naming.tokens(of: record) + marks)
   }
@@ -257,11 +264,14 @@ struct PatientRule: CommitRule {
   func followUp(_ draft: Draft, storing record: ObjectRecord?, by committer: Committer) async throws
   {
     for patient in exchange(&draft.patients.merged, with: []) {
-      try await PatientMerge.complete(patient, by: committer)
+      try await PatientMerge.complete(
+        patient, by: committer, isAnnounced: draft.patients.isAnnounced)
     }
     let consents = exchange(&draft.patients.withheld, with: [])
     if consents.isEmpty { return }
+    let isAnnounced = draft.patients.isAnnounced
     try await committer.attempting { draft in
+      draft.patients.isAnnounced = isAnnounced
       try await PatientObjections(PatientRegister(draft)).unshare(consents)
       try await committer.unattended.commit(draft)
     }

@@ -71,6 +71,12 @@ struct PersonCheck {
     try requireOnePerson(people)
     let ids = Set(people.map(\.id))
     for id in whole.intersection(ids).sorted() where purpose == .destruction {
+      guard register[id]?.doubtedChange == nil else {
+        throw RPCError(
+          .severalPatients,
+          "an announced change of the patient \(id.shortID) may mean another person; accept or"
+            + " reject it with 'sfmedir patient decide'")
+      }
       let doubts = try await register.openDoubts(of: id)
       let others = Set(doubts.compactMap { PatientID($0.otherPatient) }).subtracting(ids)
       guard !others.isEmpty else { continue }
@@ -99,12 +105,13 @@ struct PersonCheck {
     let id = Patient.id(from: typed)
     let mentioning = subjects.compactMap(\.patientID).filter { patient in
       guard let record = register[patient] else { return false }
-      return !record.patientIDs.contains(id) && record.unconfirmed.contains { $0.id == id }
+      return !record.patientIDs.contains(id) && record.possibleIDs.contains { $0.id == id }
     }
     guard !mentioning.isEmpty else { return }
     throw RPCError(
       .severalPatients,
-      "this id is only among the Other Patient IDs of \(mentioning.listed); give the patient's id")
+      "this id is only among the Other Patient IDs of \(mentioning.listed), or in a doubt; give the"
+        + " patient's id")
   }
 
   /// Returns the patient's row. If that is missing or in doubt, the covered studies speak instead.
@@ -130,7 +137,15 @@ struct PersonCheck {
     guard let described = target.described else { return people }
     func difference(from person: Person) -> String? {
       let named = person.record.confirmed.filter { target.patientIDs.contains($0.id) }
-      let differences = (named.isEmpty ? person.record.confirmed : named).map { alias in
+      // A result may state a former id with a present name, or the reverse.
+      let mixed = named.filter(\.isAnnounced).prefix(1).flatMap { number in
+        person.record.confirmed.filter(\.isAnnounced).map {
+          PatientAlias(
+            issuer: number.issuer, id: number.id, birthDate: $0.birthDate, name: $0.name,
+            sex: $0.sex)
+        }
+      }
+      let differences = (named.isEmpty ? person.record.confirmed : named + mixed).map { alias in
         let stored = PatientTraits(alias)
         var stated = PatientTraits(described)
         let issuers = zip(target.patientIDs, described.issuers).filter { $0.0 == alias.id }.map(\.1)

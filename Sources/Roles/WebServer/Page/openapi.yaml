@@ -811,7 +811,10 @@ paths:
                       type: object
                       required: [reason, text, patients, merge, split]
                       properties:
-                        reason: {enum: [same_id, other_patient_ids, same_name, mixed, other]}
+                        reason: {enum: [same_id, other_patient_ids, same_name, mixed, announced_conflict, announced_values,
+                                        announced_id, announced_reversal, other]}
+                        announced: {type: array, items: {type: object},
+                                    description: "The alias that the hospital's system has announced, and then a former one, if any."}
                         text: {type: string, description: The reason as a sentence.}
                         patients: *patients
                         merge: {type: array, items: *id, description: The subjects of the merge that answers "one person".}
@@ -843,7 +846,8 @@ paths:
         `split` gives studies of one patient to a new patient, or records that several patients are different people.
         `move` gives studies to the patient `to`.
         `confirm` says that studies in doubt are right as they are filed. `accept` and `reject` say whether the reports and
-        diagnoses that wait for a decision belong to their studies.
+        diagnoses that wait for a decision belong to their studies. For a single patient with a doubted announcement, `accept` and
+        `merge` accept it, and `reject` and `split` reject it.
       parameters: [*command]
       requestBody:
         required: true

@@ -12,7 +12,8 @@ import { sheet } from "./lists.js";
  * @typedef {{study_id: string, date: string, description: string, modalities: string[],
  *   files: number, stated: Alias}} Study
  * @typedef {Alias & {patient_id: string, aliases: Alias[], studies: Study[]}} Patient
- * @typedef {{text: string, patients: Patient[], merge: string[], split: string[]}} Doubt
+ * @typedef {{text: string, patients: Patient[], merge: string[], split: string[],
+ *   announced: Alias[]}} Doubt
  * @typedef {"confirm" | "accept" | "reject"} Answer
  * @typedef {{reason: string, text: string, advice: string, study_id: string,
  *   other_study_id: string, patients: Patient[], waiting: string[], answers: Answer[]}} StudyDoubt
@@ -34,6 +35,18 @@ const ANSWERS = {
   accept: ["It belongs to the study", "A"],
   reject: ["It does not belong", "R"],
 };
+
+/** @type {[string, string][]} */
+const PAIR_ANSWERS = [
+  ["One person", "O"],
+  ["Different people", "D"],
+];
+
+/** @type {[string, string][]} */
+const CHANGE_ANSWERS = [
+  ["Accept", "A"],
+  ["Reject", "R"],
+];
 
 /** @param {Alias} alias */
 const birthDate = (alias) => alias.birth_date.replace(/^(\d{4})(\d\d)(\d\d)$/, "$1-$2-$3");
@@ -88,14 +101,14 @@ async function decide(json) {
  * @param {Doubt} doubt
  * @returns {Side[]}
  */
-function sidesOf({ patients, split }) {
-  if (patients.length > 1) {
-    return patients.map(({ patient_id: id, aliases, studies }) => ({
-      title: h("a", { href: link(`patient/${id}`) }, `Patient ${id.slice(0, 12)}`),
-      aliases: aliases.filter(({ confirmed }) => confirmed),
-      studies,
-    }));
-  }
+function sidesOf({ patients, split, announced }) {
+  const stored = patients.map(({ patient_id: id, aliases, studies }) => ({
+    title: h("a", { href: link(`patient/${id}`) }, `Patient ${id.slice(0, 12)}`),
+    aliases: aliases.filter(({ confirmed }) => confirmed),
+    studies,
+  }));
+  if (patients.length > 1) return stored;
+  if (announced.length) return [...stored, { title: "Announced", aliases: announced, studies: [] }];
   return [false, true].map((isLeaving) => {
     const studies = patients[0].studies.filter((one) => split.includes(one.study_id) === isLeaving);
     const title = isLeaving ? "Seems to be another person" : "Stays with the patient";
@@ -196,9 +209,13 @@ function studyCard(doubt, onDecide) {
  */
 function card(doubt, onDecide) {
   const isPair = doubt.patients.length > 1;
-  const effect = isPair
-    ? "As one person they keep the left values."
+  const [announced] = doubt.announced;
+  const isChange = !isPair && Boolean(announced);
+  const [yes, no] = isChange ? CHANGE_ANSWERS : PAIR_ANSWERS;
+  const effectOnOne = isChange
+    ? "If you accept, the patient gets the values on the right."
     : "As different people, the studies on the right get a new patient.";
+  const effect = isPair ? "As one person they keep the left values." : effectOnOne;
   const sides = h("div", comparison(sidesOf(doubt)));
   const swap = () => {
     doubt.patients.reverse();
@@ -210,12 +227,13 @@ function card(doubt, onDecide) {
     { tabIndex: -1, "aria-label": doubt.text },
     h("h2", doubt.text),
     sides,
+    isPair && announced && h("p", `Announced: ${describe(announced)}`),
     h(
       "div.row",
       isPair && choice("Swap sides", "S", swap),
       h("span.muted.gap", effect),
-      choice("One person", "O", () => onDecide({ act: "merge", subjects: doubt.merge })),
-      choice("Different people", "D", () => onDecide({ act: "split", subjects: doubt.split })),
+      choice(...yes, () => onDecide({ act: "merge", subjects: doubt.merge })),
+      choice(...no, () => onDecide({ act: "split", subjects: doubt.split })),
     ),
   );
 }

@@ -2,14 +2,17 @@ import Base
 import Messages
 import SiteMessages
 
-/// A question that waits for staff: whether two patients are one person, or one patient is two.
+/// A question that waits for staff: whether two patients are one person, whether one patient is
+/// two, or whether announced values are those of a patient.
 package struct OpenDoubt: Sendable {
   package let reason: DoubtReason
-  /// The two patients of a proposed merge, the one with the latest study first; or the one patient
-  /// of a proposed split.
+  /// The two patients of a proposed merge, first the announced survivor or else the one with the
+  /// latest study; or the one patient of a proposed split or of an announced change.
   package let patients: [PatientReport]
   /// For a split: the studies that seem to be of another person.
   package let studyIDs: [[UInt8]]
+  /// The values that the hospital's system has announced, and then a former id, if any.
+  package var announced: [PatientAlias] = []
 
   /// Returns each doubt of the reports once. A pair needs the reports of both patients.
   package static func all(in reports: [PatientReport]) -> [OpenDoubt] {
@@ -24,9 +27,18 @@ package struct OpenDoubt: Sendable {
           pairs.insert([report.patientID, other.patientID]).inserted
         {
           let isLater = other.studies.first?.date ?? "" > report.studies.first?.date ?? ""
-          let patients = isLater ? [other, report] : [report, other]
-          doubts.append(Self(reason: doubt.reason, patients: patients, studyIDs: []))
+          var patients = isLater ? [other, report] : [report, other]
+          let announced = doubt.announced.map { [$0] } ?? []
+          if announced.first?.id == patients[1].presentAlias.id { patients.reverse() }
+          doubts.append(
+            Self(reason: doubt.reason, patients: patients, studyIDs: [], announced: announced))
         }
+      }
+      // One answer would be taken for both questions, so a proposed split comes first.
+      if let change = report.record?.doubtedChange, report.record?.hasSeveralPeople == false {
+        let announced = [change.present, change.former].compactMap { $0 }
+        doubts.append(
+          Self(reason: change.reason, patients: [report], studyIDs: [], announced: announced))
       }
     }
     return doubts
@@ -46,6 +58,7 @@ package struct OpenDoubt: Sendable {
       "reason": .string(wording.key), "text": .string(text),
       "patients": .array(patients.map { .object($0.json) }),
       "merge": JSONValue(namesToMerge.map(\.hex)), "split": JSONValue(namesToSplit.map(\.hex)),
+      "announced": .array(announced.map { .object($0.json) }),
     ]
   }
 
@@ -56,7 +69,25 @@ package struct OpenDoubt: Sendable {
       ("other_patient_ids", "The files of one name the other in Other Patient IDs.")
     case .sameName: ("same_name", "They have the same name and birth date.")
     case .mixed: ("mixed", "The studies of this patient seem to be of several people.")
+    case .announcedConflict:
+      (
+        "announced_conflict",
+        "The hospital has announced a merge, but birth dates, sexes or given names conflict."
+      )
+    case .announcedValues:
+      ("announced_values", "The hospital has announced another name and another birth date.")
+    case .announcedNumber:
+      ("announced_id", "The hospital has given one of them the Patient ID of the other.")
+    case .announcedReversal:
+      ("announced_reversal", "The hospital has announced a change against an earlier decision.")
     default: ("other", "They may be one person.")
     }
+  }
+}
+
+extension DoubtedChange {
+  /// The announced values in one phrase.
+  package var text: String {
+    (present?.text ?? "") + (former.map { ", formerly ID \($0.id)" } ?? "")
   }
 }

@@ -17,6 +17,10 @@ package enum PatientAct: UInt8, Sendable, CaseIterable {
   case acceptStatements
   /// The statements that wait for a decision do not belong to their studies.
   case rejectStatements
+  /// Some patients get the announced changes that wait for a decision.
+  case acceptAnnouncements
+  /// Some patients do not get the announced changes that wait for a decision.
+  case rejectAnnouncements
 
   /// Creates the act for the word with which people answer a doubt about a study.
   package init?(answer: String) {
@@ -30,7 +34,7 @@ package enum PatientAct: UInt8, Sendable, CaseIterable {
     case .confirmStudies: "confirm"
     case .acceptStatements: "accept"
     case .rejectStatements: "reject"
-    case .merge, .split, .move, .confirm: nil
+    case .merge, .split, .move, .confirm, .acceptAnnouncements, .rejectAnnouncements: nil
     }
   }
 
@@ -44,6 +48,8 @@ package enum PatientAct: UInt8, Sendable, CaseIterable {
     case .confirmStudies: ImageOwnerMethods.confirmStudies
     case .acceptStatements: ImageOwnerMethods.acceptStatements
     case .rejectStatements: ImageOwnerMethods.rejectStatements
+    case .acceptAnnouncements: ImageOwnerMethods.acceptAnnouncements
+    case .rejectAnnouncements: ImageOwnerMethods.rejectAnnouncements
     }
   }
 }

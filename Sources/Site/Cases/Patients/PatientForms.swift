@@ -68,7 +68,7 @@ extension PatientReport {
 
   /// Whether staff must decide about the patient, or about one of the studies.
   package var hasDoubts: Bool {
-    record?.doubts.isEmpty == false || studies.contains { !$0.doubts.isEmpty }
+    record?.hasDoubts == true || studies.contains { !$0.doubts.isEmpty }
   }
 
   /// The short id and the present alias.
@@ -143,6 +143,9 @@ extension [PatientReport] {
 }
 
 extension PatientRecord {
+  /// Whether a merge, a split or an announced change is proposed.
+  public var hasDoubts: Bool { !doubts.isEmpty || doubtedChange != nil }
+
   /// Whether the patient's studies seem to be of several people, and nobody has decided that.
   public var hasSeveralPeople: Bool { doubts.contains { $0.otherPatient.isEmpty } }
 

@@ -13,6 +13,12 @@ package struct NamedPatient: Sendable {
     self.report = report
     self.studies = studies
   }
+
+  /// Whether the name is that of a whole patient with an announced change that can be decided.
+  var hasDoubtedChange: Bool {
+    studies.isEmpty && report.record?.doubtedChange != nil
+      && report.record?.hasSeveralPeople == false
+  }
 }
 
 /// A decision on who is who, with all that a person must see before it is carried out.
@@ -24,15 +30,16 @@ package struct PatientPlan: Sendable {
   package let studies: [[UInt8]]
 
   /// Plans that the patients are one person, who keeps the first one's id. A single name says that
-  /// all studies of its patient are of one person.
+  /// all studies of its patient are of one person, or else accepts a doubted announcement.
   package init(merging named: [NamedPatient]) {
-    act = named.count == 1 ? .confirm : .merge
+    act = named.count != 1 ? .merge : named[0].hasDoubtedChange ? .acceptAnnouncements : .confirm
     patients = Self.patients(of: named)
     studies = []
   }
 
   /// Plans that studies of one patient are of another person, or that several patients are
-  /// different people. A single patient stands for the studies of the proposed split.
+  /// different people. A single patient stands for the studies of the proposed split, or else
+  /// rejects a doubted announcement.
   package init(splitting named: [NamedPatient]) throws(RPCError) {
     patients = Self.patients(of: named)
     if patients.count > 1 {
@@ -40,6 +47,11 @@ package struct PatientPlan: Sendable {
         throw RPCError(.invalidArgument, "name studies of one patient, or each patient once")
       }
       act = .confirm
+      studies = []
+      return
+    }
+    if named.count == 1, named[0].hasDoubtedChange {
+      act = .rejectAnnouncements
       studies = []
       return
     }
@@ -64,10 +76,16 @@ package struct PatientPlan: Sendable {
     studies = try Self.studies(of: named)
   }
 
-  /// Plans the answer to the doubts about studies. A patient with one study stands for it.
+  /// Plans the answer to the doubts about studies. A patient with one study stands for it,
+  /// unless an announced change of that patient waits.
   package init(answering named: [NamedPatient], with answer: PatientAct) throws(RPCError) {
-    act = answer
     patients = Self.patients(of: named)
+    if answer != .confirmStudies, !named.isEmpty, named.allSatisfy(\.hasDoubtedChange) {
+      act = answer == .acceptStatements ? .acceptAnnouncements : .rejectAnnouncements
+      studies = []
+      return
+    }
+    act = answer
     let ids = try Self.studies(of: named)
     studies = ids
     for study in named.flatMap(\.report.studies) where ids.contains(study.studyID) {
@@ -99,7 +117,7 @@ package struct PatientPlan: Sendable {
     var request = ChangePatientsRequest(command: command.bytes)
     switch act {
     case .merge: request.subjects = Array(ids.dropFirst())
-    case .confirm: request.subjects = ids
+    case .confirm, .acceptAnnouncements, .rejectAnnouncements: request.subjects = ids
     default: request.subjects = studies.map { SubjectTarget(name: .id($0)) }
     }
     if act == .merge || act == .move { request.into = ids.first }
@@ -138,6 +156,13 @@ package struct PatientPlan: Sendable {
     case .acceptStatements: return "The waiting reports and diagnoses belong to \(counted)."
     case .rejectStatements:
       return "The waiting reports and diagnoses do not belong to \(counted)."
+    case .acceptAnnouncements:
+      return patients.map {
+        "The patient \($0.title) becomes \($0.record?.doubtedChange?.text ?? "")."
+      }.joined(separator: " ")
+    case .rejectAnnouncements:
+      return patients.map { "The patient \($0.title) does not get the announced change." }
+        .joined(separator: " ")
     default:
       return patients.count == 1
         ? "All studies of \(first) are of one person."
@@ -151,6 +176,8 @@ package struct PatientPlan: Sendable {
       case .merge: "merge"
       case .split: "split"
       case .move: "move"
+      case .acceptAnnouncements: "accept"
+      case .rejectAnnouncements: "reject"
       default: act.answerName ?? (patients.count == 1 ? "one_person" : "different_people")
       }
     return [

@@ -21,7 +21,7 @@ extension SiteNaming {
   /// Returns the tokens by which a patient's row is found.
   public func tokens(of record: PatientRecord) -> [[UInt8]] {
     record.confirmed.flatMap { tokens(of: $0).all + [token(ofNameIn: $0)] }
-      + record.unconfirmed.map { token(ofOtherID: $0.id) } + record.formerIDs
+      + record.possibleIDs.map { token(ofOtherID: $0.id) } + record.formerIDs
       // Masters take concurrent first versions of a row as one if their tokens are equal.
       + [token(.alias, ["", "record", record.encoded().hex])]
   }

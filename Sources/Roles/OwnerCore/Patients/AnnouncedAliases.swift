@@ -1,0 +1,62 @@
+import Base
+import Cases
+import Messages
+import RPC
+import SiteMessages
+import SiteRules
+
+extension PatientRegister {
+  /// Gives a patient aliases that the hospital's system has announced, and extends objections to
+  /// them. The others stay, and no study changes. Returns whether the record has changed.
+  ///
+  /// - Parameters:
+  ///   - present: the new present alias, or nil if that stays.
+  ///   - former: further aliases that the person has had.
+  @discardableResult
+  package func announce(_ present: PatientAlias?, former: [PatientAlias] = [], of id: PatientID)
+    async throws -> Bool
+  {
+    guard var record = self[id] else { return false }
+    let new = present.map { [$0] } ?? []
+    if record.confirmed.count + new.count + former.count > PatientRecord.Limits.aliases {
+      try await loadObjects(of: [id])
+    }
+    if present != nil, let replaced = record.patientIDs.first { record.markAnnounced(replaced) }
+    for (at, var alias) in (new + former).enumerated() {
+      alias.isAnnounced = true
+      alias.isUnconfirmed = false
+      guard record.add(alias, isPresent: at < new.count, sparing: { statedAliases(of: [id]) })
+      else {
+        throw RPCError(
+          .severalPatients,
+          "the patient \(id.shortID) has \(PatientRecord.Limits.aliases) aliases already")
+      }
+    }
+    if record == self[id] { return false }
+    write(record, of: id, isAdopted: isAdopted(id))
+    try await relate(id)
+    return true
+  }
+
+  /// Returns how the loaded studies of these patients name them.
+  func statedAliases(of ids: [PatientID]) -> [PatientAlias] {
+    statements(in: ids.flatMap { draft.found.objects(of: .patient($0)) }).map(\.alias)
+  }
+
+  /// Proposes a merge that the hospital's system has announced, also if staff have declared the two
+  /// different, and extends objections over both.
+  package func proposeMerge(
+    of one: PatientID, and other: PatientID, because reason: DoubtReason, announcing: PatientAlias
+  ) async throws {
+    edit(one) { $0.doubt(other, because: reason, announced: announcing) }
+    edit(other) { $0.doubt(one, because: reason, announced: announcing) }
+    try await PatientObjections(self).extend(around: one)
+    try await PatientObjections(self).extend(around: other)
+  }
+
+  /// Lets an announced change of one patient wait for staff, and extends objections to its ids.
+  package func propose(_ change: DoubtedChange, for id: PatientID) async throws {
+    edit(id) { $0.doubtedChange = change }
+    try await PatientObjections(self).extend(around: id)
+  }
+}
