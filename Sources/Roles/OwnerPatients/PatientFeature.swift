@@ -11,7 +11,7 @@ package struct PatientFeature: OwnerFeature {
 
   package init(_ owner: Owner) { self.owner = owner }
 
-  package var commitRules: [any CommitRule] { [FilingRule()] }
+  package var commitRules: [any CommitRule] { [FilingRule(), WaitingMergeRule()] }
 
   package func register(on router: inout Router) {
     router.streaming(ImageOwnerMethods.readWaitingStatements) { call in
@@ -21,6 +21,12 @@ package struct PatientFeature: OwnerFeature {
     }
     router.streaming(ImageOwnerMethods.getPatients) { call in
       try await owner.admitted(call.context) { try await PatientReports.answer(call, at: owner) }
+    }
+    router.unary(ImageOwnerMethods.announcePatients, admittedBy: owner) {
+      try await AnnouncementCall.answer($0, isPreview: false, at: owner, $1)
+    }
+    router.unary(ImageOwnerMethods.previewAnnouncements, admittedBy: owner) {
+      try await AnnouncementCall.answer($0, isPreview: true, at: owner, $1)
     }
     for act in PatientAct.allCases {
       router.unary(act.method, admittedBy: owner) {
@@ -33,6 +39,7 @@ package struct PatientFeature: OwnerFeature {
     queue.add(Backfill.patients.job(at: owner))
     queue.add(ProposedSplits(owner: owner).job())
     queue.add(Backfill.movedStudies.job(at: owner))
+    queue.add(WaitingMerges(owner: owner).job())
   }
 
   package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {

@@ -18,6 +18,7 @@ package struct TransferFeature: OwnerFeature {
     self.owner = owner
     let own: [any AttachmentImporter] = [
       DecisionImporter(), DoubtImporter(), DatasetImporter(), AliasImporter(),
+      AnnouncementImporter(),
     ]
     self.importers = own + importers
   }

@@ -200,8 +200,18 @@ extension PatientRecord {
   /// Drops the doubted change for good, so that the same values do not raise it again.
   package mutating func rejectChange() {
     guard let change = exchange(&doubtedChange, with: nil) else { return }
-    rejectedChanges = (rejectedChanges + [change.mark]).suffix(Self.rejectedChangesKept)
+    noteRejected(change.mark)
   }
+
+  package mutating func noteRejected(_ mark: [UInt8]) {
+    if rejectedChanges.contains(mark) { return }
+    rejectedChanges = (rejectedChanges + [mark]).suffix(Self.rejectedChangesKept)
+  }
+}
+
+extension PatientAlias {
+  /// Creates an alias that has only an id.
+  package init(_ number: PatientNumber) { self.init(issuer: number.issuer, id: number.id) }
 }
 
 extension DoubtedChange {

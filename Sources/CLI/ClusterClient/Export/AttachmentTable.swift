@@ -56,6 +56,14 @@ package struct AttachmentTable {
         "the Patient IDs and names of the patient \(patient) that no file states cannot move;"
           + " decide its proposed split, or else upload or restore a file that states it")
     }
+    var announced: Set<[UInt8]> = []
+    for file in files {
+      guard let carried = file.patient?.announcements(of: file.patientID), !carried.isEmpty,
+        announced.insert(file.patientID).inserted
+      else { continue }
+      named.insert(file.patientID)
+      items += carried
+    }
     for file in files {
       guard let metadata = file.metadata else { continue }
       let isRemoved = file.removedAtMilliseconds > 0
@@ -88,6 +96,8 @@ package struct AttachmentTable {
         }
         // What is attached to removed files stays behind with them. `stated` has their protections.
         if lost == item.subjects[0] { return nil }
+        // A record keeps a doubt although the other patient is merged or gone.
+        if case .announcedMerge? = item.value { return nil }
         return "an attachment of \(item.subjects[0].shortID) names \(lost.shortID), which is gone"
       }
   }
@@ -129,6 +139,24 @@ package struct AttachmentTable {
       throw SiteExport.failure(row.origin, "it needs a 'kind', and digests of 64 digits")
     }
     return item
+  }
+}
+
+extension PatientRecord {
+  /// Returns what an import needs to repeat the announcements about this patient.
+  fileprivate func announcements(of id: [UInt8]) -> [Carried] {
+    var carried = doubts.filter { $0.announced != nil }.map { doubt in
+      let bare = PatientDoubt(reason: doubt.reason, announced: doubt.announced)
+      return Carried(subjects: [id, doubt.otherPatient], value: .announcedMerge(bare))
+    }
+    guard aliases.contains(where: \.isAnnounced) || doubtedChange != nil || !rejectedChanges.isEmpty
+    else { return carried }
+    let former = aliases.dropFirst().filter(\.isAnnounced).sorted { $0.text < $1.text }
+    let values = PatientRecord(
+      aliases: Array(aliases.prefix(1)) + former, doubtedChange: doubtedChange,
+      rejectedChanges: rejectedChanges)
+    carried.append(Carried(subjects: [id], value: .announcedValues(values)))
+    return carried
   }
 }
 

@@ -60,3 +60,50 @@ extension PatientRegister {
     try await PatientObjections(self).extend(around: id)
   }
 }
+
+/// The rows by which repeated and outdated announcements are recognised
+/// (docs/formats/rows.md#announcements).
+extension PatientRegister {
+  package func loadAnnouncementLogs(of ids: [PatientID]) async throws {
+    let unread = ids.map { RowName.announcements($0).id }.filter { !draft.typedNames.contains($0) }
+    if !unread.isEmpty { try await draft.load([], .samples, typed: unread) }
+  }
+
+  package func announcementLog(of id: PatientID) -> AnnouncementLog {
+    draft[.announcements(id)].value() ?? AnnouncementLog()
+  }
+
+  package func editAnnouncementLog(of id: PatientID, _ change: (inout AnnouncementLog) -> Void) {
+    var log = announcementLog(of: id)
+    change(&log)
+    if log == announcementLog(of: id) { return }
+    // Masters take concurrent first versions of a row as one if their tokens are equal.
+    let token = naming.token(.alias, "announcements \(id) \(log.encoded().hex)")
+    draft[.announcements(id)].set(log, parent: .patient(id), tokens: [token])
+    draft.depend(on: .patient(id))
+  }
+}
+
+extension RowName {
+  package static func announcements(_ id: PatientID) -> RowName {
+    AnnouncementLog.rowType.name(for: id.bytes)
+  }
+}
+
+extension WaitingEntry {
+  package init(_ waiting: WaitingAnnouncement) {
+    let announcement = waiting.announcement ?? PatientAnnouncement()
+    let former = announcement.formerNumbers.map { number in
+      PatientAlias(issuer: number.issuer, id: number.id, name: announcement.formerName)
+    }
+    self.init(
+      merge: waiting.encoded(), people: announcement.numbers.map(announcement.stated) + former)
+  }
+}
+
+extension WaitingMessage {
+  /// The merge or the change of id that waits, or nil for a result.
+  package var merge: WaitingAnnouncement? {
+    isMerge ? try? WaitingAnnouncement(decoding: content) : nil
+  }
+}

@@ -242,7 +242,7 @@ package struct PatientWork {
   /// The patients whom the draft has tried to adopt.
   var examined: Set<PatientID> = []
   /// The most studies of one patient whose files an adoption reads.
-  var readStudies = Int.max
+  package var readStudies = Int.max
   var statedIDs: [ObjectID: StatedIDs] = [:]
   /// The studies that the draft gives to each patient.
   package var placed: [PatientID: Set<StudyID>] = [:]

@@ -44,6 +44,7 @@ package struct SiteAttachments {
     try await readDoubts()
     try await readWaitingResults()
     try await readKeptStatements()
+    try await readAnnouncements()
   }
 
   func add(_ value: Carried.Value, of subjects: [[UInt8]] = []) async throws {
@@ -100,6 +101,23 @@ package struct SiteAttachments {
       try await add(.waitingResult(result))
     }
     for _ in parts { try await omit("a result that waits for its study is incomplete") }
+  }
+
+  private func readAnnouncements() async throws {
+    try await forEach(AnnouncementLog.self) { log, row in
+      let times = AnnouncementLog(
+        valuesAtMilliseconds: log.valuesAtMilliseconds,
+        numberAtMilliseconds: log.numberAtMilliseconds)
+      guard times != AnnouncementLog() else { return }
+      try await add(.announcementTimes(times), of: [row.facts.parent])
+    }
+    // A merge fits into one part.
+    try await forEach(WaitingPart.self) { part, _ in
+      guard part.isMerge, let merge = try? WaitingAnnouncement(decoding: part.change) else {
+        return
+      }
+      try await add(.waitingMerge(merge))
+    }
   }
 
   /// Adds the data sets and their cases, and returns the ids of their files.
