@@ -244,6 +244,9 @@ Resources:
       VpcId: !Ref Network
       SecurityGroupIngress:
       - {IpProtocol: tcp, FromPort: 7405, ToPort: 7405, SourceSecurityGroupId: !Ref Operator}
+      - {IpProtocol: tcp, FromPort: 7405, ToPort: 7405, SourceSecurityGroupId: !Ref WebServer}
+      - {IpProtocol: tcp, FromPort: 2575, ToPort: 2575, CidrIp: !Ref HospitalNetwork}
+      - {IpProtocol: tcp, FromPort: 2576, ToPort: 2576, CidrIp: !Ref HospitalNetwork}
       - {IpProtocol: tcp, FromPort: 2762, ToPort: 2762, CidrIp: !Ref HospitalNetwork}
       - {IpProtocol: tcp, FromPort: 11112, ToPort: 11112, CidrIp: !Ref HospitalNetwork}
   Coordinator:

@@ -68,7 +68,8 @@ web:
   secret: web-tls
   serviceType: ClusterIP
 
-# It needs [[pacs]] or [[senders]] in `tables` (docs/operate/pacs.md).
+# It needs [[pacs]] or [[senders]] in `tables` (docs/operate/pacs.md). For HL7, put
+# hl7_listen = "0.0.0.0:2575" into `settings`, and [[hl7_senders]] into `tables`.
 gateway:
   replicas: 0
   storage: 30Gi

@@ -342,6 +342,22 @@ tests:
           - exp_labels: { node: gateway-2, severity: warning, runbook: daemon-down }
             exp_annotations: { summary: "Objects or requests for commitment wait at gateway-2." }
 
+  - name: messages wait at one gateway, one is refused at another, and a third is only busy
+    interval: 1m
+    input_series:
+      - { series: 'sfmedir_hl7_backlog_seconds{node="gateway-1"}', values: "1+60x20" }
+      - { series: 'sfmedir_hl7_refused_messages{node="gateway-2"}', values: "0x9 1x10" }
+      - { series: 'sfmedir_hl7_backlog_seconds{node="gateway-3"}', values: "30x20" }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: SfmedirMessagesWait }
+      - eval_time: 16m
+        alertname: SfmedirMessagesWait
+        exp_alerts:
+          - exp_labels: { node: gateway-1, severity: warning, runbook: daemon-down }
+            exp_annotations: { summary: "HL7 messages wait at gateway-1." }
+          - exp_labels: { node: gateway-2, severity: warning, runbook: daemon-down }
+            exp_annotations: { summary: "HL7 messages wait at gateway-2." }
+
   - name: one mirror falls behind and lacks objects, and another one is incomplete for an hour
     interval: 1m
     input_series:

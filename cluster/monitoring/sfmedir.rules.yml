@@ -180,6 +180,12 @@ groups:
         labels: { severity: warning, runbook: daemon-down }
         annotations:
           summary: "Objects or requests for commitment wait at {{ $labels.node }}."
+      - alert: SfmedirMessagesWait
+        expr: sfmedir_hl7_backlog_seconds > 600 or sfmedir_hl7_refused_messages > 0
+        for: 5m
+        labels: { severity: warning, runbook: daemon-down }
+        annotations:
+          summary: "HL7 messages wait at {{ $labels.node }}."
       - alert: SfmedirMirrorBehind
         expr: sfmedir_mirror_behind == 1
         for: 5m

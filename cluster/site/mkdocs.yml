@@ -92,6 +92,7 @@ nav:
       - docs/operate/retention.md
       - docs/operate/web-server.md
       - docs/operate/pacs.md
+      - docs/operate/hl7.md
       - docs/operate/corrections.md
       - docs/operate/mirror.md
       - docs/operate/monitoring.md

@@ -27,6 +27,8 @@ package struct DevSettings: Sendable {
   package var textDetector: String?
   /// Whether new files count as synthetic. Nil keeps the present setting.
   package var isSynthetic: Bool?
+  /// Whether the gateway shall open its HL7 port. False keeps the present setting.
+  package var opensHL7 = false
   /// The optional roles that the development cluster shall run: gateway, web server, coordinator or
   /// participant. A daemon of each is added if the cluster has none. Each owner gets its own
   /// participant.
@@ -89,6 +91,7 @@ package struct DevCluster: Sendable {
       folder: folder, executableDirectory: ChildProcess.programFolder)
     var plan = try plan(for: folder, settings, processes)
     plan.isSynthetic = settings.isSynthetic ?? plan.isSynthetic
+    if settings.opensHL7 { plan.takesHL7 = true }
     plan.encoderPath = settings.encoder ?? plan.encoderPath
     plan.textDetectorFolder = settings.textDetector ?? plan.textDetectorFolder
     try add(settings.addedRoles, to: &plan, processes)

@@ -44,7 +44,7 @@ struct DevConfigurationText {
       .map { String(decoding: $0, as: UTF8.self) }
     let namesSealKey = own?.split(separator: "\n").contains { $0.hasPrefix("seal_key_") } == true
     planned.additions += [namesSealKey ? nil : planned.plainSealKeySetting, own].compactMap { $0 }
-    if node.role == .gateway { planned.additions += dicomPeers }
+    if node.role == .gateway { planned.additions += dicomPeers + hl7Senders }
     var planner = planner(preferring: 0)
     if own?.split(separator: "\n").contains(where: { $0.hasPrefix("text_detector") }) == true {
       planner.textDetector = nil
@@ -70,7 +70,9 @@ struct DevConfigurationText {
     case .slave: return [reserve]
     case .imageOwner: return plan.isSynthetic ? ["synthetic_pictures = true"] : []
     case .master: return sharing
-    case .gateway: return [#"purpose = "research""#, reserve]
+    case .gateway:
+      let hl7 = plan.takesHL7 ? ["hl7_listen = \"\(DevPlan.hl7Address)\""] : []
+      return [#"purpose = "research""#, reserve] + hl7
     default: return []
     }
   }
@@ -84,6 +86,10 @@ struct DevConfigurationText {
       + ["*", "PACS"].flatMap {
         ["", "[[senders]]", "title = \"\($0)\"", #"from = ["127.0.0.1"]"#]
       }
+  }
+
+  private var hl7Senders: [String] {
+    plan.takesHL7 ? ["", "[[hl7_senders]]", #"name = "ris""#, #"from = ["127.0.0.1"]"#] : []
   }
 
   static let graceSeconds = 5

@@ -54,6 +54,7 @@ package struct DevPlan: Sendable, Equatable {
   /// The name of the cluster's only person, who has all roles but researcher.
   static let operatorNode = "operator-1"
   package static let dicomAddress = "127.0.0.1:11112"
+  package static let hl7Address = "127.0.0.1:2575"
   package static let format: Int64 = 1
 
   package var nodes: [DevNode]
@@ -66,6 +67,8 @@ package struct DevPlan: Sendable, Equatable {
   package var textDetectorFolder: String?
   /// Whether the owners mark new files as synthetic, so that their pixels are not checked.
   package var isSynthetic = false
+  /// Whether the gateway takes HL7 messages from this machine.
+  package var takesHL7 = false
   /// The port of the web server for browsers; 0 without one.
   var pagePort: UInt16 = 0
   /// Whether the key control entity has created its keys.
@@ -112,7 +115,7 @@ package struct DevPlan: Sendable, Equatable {
       "format": .integer(Self.format), "cluster": .string(Self.cluster),
       "model": .string(modelPath), "encoder": .string(encoderPath),
       "text_detector": textDetectorFolder.map { .string($0) } ?? .null,
-      "synthetic": .bool(isSynthetic),
+      "synthetic": .bool(isSynthetic), "hl7": .bool(takesHL7),
       "page_port": JSONValue(pagePort), "threshold": JSONValue(sharing.threshold),
       "shadows": JSONValue(sharing.shadows), "initialised": .bool(isInitialised),
       "repair_after_seconds": repair.repairAfterSeconds.map { JSONValue($0) } ?? .null,
@@ -153,6 +156,7 @@ package struct DevPlan: Sendable, Equatable {
     encoderPath = object.string("encoder") ?? ""
     textDetectorFolder = object.string("text_detector")
     isSynthetic = object.bool("synthetic") ?? false
+    takesHL7 = object.bool("hl7") ?? false
     pagePort = object.integer("page_port").flatMap(UInt16.init(exactly:)) ?? 0
     sharing.threshold = Int(threshold)
     sharing.shadows = Int(shadows)

@@ -51,3 +51,16 @@ public struct SiteDaemonAddress: Sendable {
     }
   }
 }
+
+extension Node {
+  /// Makes an RPC channel to the gateway with this name. Returns nil unless the KCE's bulletin
+  /// lists it. Gateways are not interchangeable, because each has its own spool.
+  public func channel(toGateway name: String, _ dialer: Dialer) -> Channel? {
+    let gateways = bulletin.withLock { $0.daemons(.gateway) }
+    guard let gateway = gateways.first(where: { $0.node == name }) else { return nil }
+    return dialer.channel(
+      to: gateway.address,
+      expecting: PeerExpectation(
+        cluster: identity.cluster, role: .gateway, node: name, site: identity.site))
+  }
+}

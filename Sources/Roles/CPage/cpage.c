@@ -104,6 +104,9 @@ static const struct {
     {"mirror.js", (const unsigned char[]){
 #embed "../WebServer/Page/mirror.js" suffix(, 0)
     }},
+    {"messages.js", (const unsigned char[]){
+#embed "../WebServer/Page/messages.js" suffix(, 0)
+    }},
     {"forecast.js", (const unsigned char[]){
 #embed "../WebServer/Page/forecast.js" suffix(, 0)
     }},

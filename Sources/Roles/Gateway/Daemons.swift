@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import Messages
 import RPC
 import SiteClient
@@ -12,6 +13,9 @@ protocol Daemons: Sendable {
     _ entries: [SpoolEntry], of spool: Spool,
     answered: @escaping @Sendable (SpoolEntry, StoreReply) -> Void
   ) async throws
+
+  /// Applies HL7 messages of one sender in their order, and returns an outcome for each.
+  func forward(_ messages: [HL7Message], from sender: String) async -> [MessageOutcome]
 
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
   /// Returns what the archive has of up to 1000 studies that a PACS lists.
@@ -57,6 +61,11 @@ extension Site: Daemons {
     }
   }
 
+  func forward(_ messages: [HL7Message], from sender: String) async -> [MessageOutcome] {
+    await with(command: CommandID(marking: Runtime.entropy.bytes(CommandID.byteCount)))
+      .with(sender: sender).apply(messages)
+  }
+
   func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8] {
     let query = Bulk { write in try await file.forEachPiece { piece, _ in try await write(piece) } }
     return try await with(reason: purpose).summaryPicture(for: query, sizeBytes: file.sizeBytes)
@@ -66,4 +75,7 @@ extension Site: Daemons {
 extension RPCError {
   /// Whether the object itself is refused, so that a retry cannot succeed.
   var refusesObject: Bool { code == .invalidArgument || reason == .fileTooLarge }
+
+  /// Whether no outage explains the error, so that an object or a message may have caused it.
+  var mayBeCausedByItem: Bool { code == .internalError || code == .dataLoss }
 }

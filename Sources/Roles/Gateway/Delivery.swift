@@ -3,7 +3,7 @@ import RPC
 /// Decides which objects of one batch are sent again, and which are refused.
 struct Delivery {
   /// The number of failures after which an object is refused, if no outage explains them.
-  private static let maximumFailures = 8
+  static let maximumFailures = 8
 
   private var pending: [SpoolEntry]
   private var failures: [UInt64: Int] = [:]
@@ -30,8 +30,7 @@ struct Delivery {
   mutating func refuses(
     _ entry: SpoolEntry, after error: RPCError, suspects: Int, siteWorks: Bool
   ) -> Bool {
-    guard error.refusesObject || siteWorks || [.internalError, .dataLoss].contains(error.code)
-    else { return false }
+    guard error.refusesObject || siteWorks || error.mayBeCausedByItem else { return false }
     guard suspects == 1 else {
       width = suspects / 2
       return false

@@ -12,6 +12,7 @@ final class GatewayContext: Sendable {
     var stored: UInt64 = 0
     var answers: UInt64 = 0
     var rejectedAssociations: UInt64 = 0
+    var rejectedHL7Connections: UInt64 = 0
   }
 
   let settings: GatewaySettings
@@ -30,7 +31,7 @@ final class GatewayContext: Sendable {
   /// The number of admitted callers.
   let associations = Locked(0)
   let counters = Locked(Counters())
-  /// The reason why the last object could not be spooled, or nil if it could.
+  /// The reason why the last object or message could not be spooled, or nil if it could.
   let spoolProblem = Locked<String?>(nil)
   private let audit: any AuditTrail
   /// The running tasks, or nil after ``stop()``.

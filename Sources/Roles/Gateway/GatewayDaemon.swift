@@ -25,7 +25,7 @@ extension NodeDaemon {
       node.selfCheck.need(.imageOwner, at: owner)
       node.selfCheck.need(.imageUser, at: user)
       node.selfCheck.need("its spool") { try await blocking { try gateway.checkSpool() } }
-      node.selfCheck.reportUnsafeFiles { gateway.services.forwarder.unsafeFiles }
+      node.selfCheck.reportUnsafeFiles { gateway.unsafeFiles }
       node.selfCheck.reportMirrors { gateway.mirrors.statuses }
       node.selfCheck.need("its mirror") { try gateway.mirrors.checkLag() }
       return gateway

@@ -10,11 +10,13 @@ import RPC
 import SiteClient
 import SiteMessages
 
-/// The gateway of a site: the DICOM node that receives objects and queries from a PACS. It has no
-/// key of the archive, and hands all objects to the site's owner and user daemons.
+/// The gateway of a site: the DICOM node that receives objects and queries from a PACS, and the
+/// receiver of HL7 messages. It has no key of the archive, and hands everything to the site's owner
+/// and user daemons.
 package final class GatewayService: NodeService {
   let services: Services
   let reception: Reception
+  let hl7: HL7Reception
   let recovery: SpoolRecovery
   let mirrors: Mirrors
   private let identity: Identity
@@ -48,19 +50,24 @@ package final class GatewayService: NodeService {
     services = Services(context, readers: readers)
     mirrors = Mirrors(services, identity: identity, signer: signer)
     reception = try Reception(services)
+    hl7 = try HL7Reception(services)
     recovery = try SpoolRecovery(services)
   }
 
   package var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
 
   package var facts: Logger.Metadata {
-    ["title": "\(context.settings.title)", "dicom_ports": "\(reception.portNumbers)"]
+    [
+      "title": "\(context.settings.title)", "dicom_ports": "\(reception.portNumbers)",
+      "hl7_ports": "\(hl7.portNumbers)",
+    ]
   }
 
   package func start() async {
     recovery.start()
     services.queries.start()
     reception.start()
+    hl7.start()
     guard let workers else { return }
     for mirror in mirrors.all { mirror.start(on: workers) }
     for sender in services.priorSenders { sender.start(on: workers) }
@@ -69,6 +76,7 @@ package final class GatewayService: NodeService {
   package func stop() async {
     await workers?.stop()
     reception.close()
+    hl7.close()
     await context.stop()
   }
 
@@ -116,23 +124,37 @@ package final class GatewayService: NodeService {
   private func remarksOnSpool() -> [String] {
     let status = status
     guard status.spoolBytes > 0 else { return [] }
+    let messages = services.messages.entries.count
     return [
       "its spool has \(status.waitingObjects) waiting objects, \(status.refusedObjects) refused "
-        + "objects and \(status.waitingQueries) queries (\(status.spoolBytes) bytes with running "
+        + "objects\(messages > 0 ? ", \(messages) HL7 messages" : "") and "
+        + "\(status.waitingQueries) queries (\(status.spoolBytes) bytes with running "
         + "transfers); they may be copies of erased files, see 'sfmedir admin pacs status'"
     ]
   }
 
-  /// Throws if the spool takes no object, or if one has waited for a quarter of an hour. Blocks.
+  /// Throws if the spool takes nothing, or if an object or a message has waited for a quarter of an
+  /// hour. Blocks.
   func checkSpool() throws {
     if context.spoolProblem.withLock({ $0 != nil }) {
       // The cause may have ended since the last object.
       try Spool.Draft(in: context.spool).append([UInt8](repeating: 0, count: 1 << 20))
     }
-    let seconds = status.oldestWaitingSeconds
-    guard seconds > 900 else { return }
-    throw RPCError(
-      .unavailable, "an object has waited for \(seconds) s; see 'sfmedir admin pacs status'")
+    let status = status
+    for (what, seconds) in [
+      ("an object", status.oldestWaitingSeconds),
+      ("an HL7 message", status.messages?.oldestWaitingSeconds ?? 0),
+    ] where seconds > 900 {
+      throw RPCError(
+        .unavailable, "\(what) has waited for \(seconds) s; see 'sfmedir admin pacs status'")
+    }
+  }
+
+  /// The acknowledged objects and messages that only the spool has.
+  var unsafeFiles: UnsafeFiles {
+    var unsafeFiles = services.forwarder.unsafeFiles
+    (unsafeFiles.waitingMessages, unsafeFiles.refusedMessages) = services.messages.counts
+    return unsafeFiles
   }
 
   var status: GatewayStatusReply {
@@ -153,6 +175,12 @@ package final class GatewayService: NodeService {
     recovery.report(into: &status)
     for sender in services.priorSenders { sender.report(into: &status) }
     status.mirrors = mirrors.statuses + mirrors.unmirrored
+    var messages = MessageStatus(
+      isOn: !context.settings.hl7Senders.isEmpty, connections: UInt32(hl7.connectionCount),
+      rejectedConnections: counters.rejectedHL7Connections)
+    hl7.intake.report(into: &messages)
+    services.messages.report(into: &messages, problems: &status.problems)
+    status.messages = messages
     return status
   }
 
@@ -184,6 +212,7 @@ package final class GatewayService: NodeService {
         "sfmedir_gateway_dropped_total", "Objects that the owner left out on purpose.",
         status.droppedCounts.first { $0.reasonName == reason }?.objects ?? 0, [("reason", reason)])
     }
+    status.messages?.collect(into: &page)
     mirrors.collect(into: &page)
   }
 
@@ -191,14 +220,21 @@ package final class GatewayService: NodeService {
 
   package func register(on router: inout Router) {
     let forwarder = services.forwarder
+    let messages = services.messages
     router.unary(PacsGatewayMethods.gatewayStatus) { _, _ in self.status }
-    router.unary(PacsGatewayMethods.retryRefused) { request, _ in
-      RefusedCount(objects: UInt64(forwarder.retry(request.numbers)))
+    router.unary(PacsGatewayMethods.retryRefused) { request, call in
+      let count = RefusedCount(
+        objects: UInt64(forwarder.retry(request.numbers)),
+        messages: UInt64(messages.retry(request.numbers)))
+      call.audit(detail: count.auditDetail)
+      return count
     }
     router.unary(PacsGatewayMethods.discardRefused) { request, call in
-      let count = try await forwarder.discard(request.numbers)
-      call.audit(detail: "\(count) objects")
-      return RefusedCount(objects: UInt64(count))
+      let objects = try await forwarder.discard(request.numbers)
+      let discarded = try await messages.discard(request.numbers)
+      let count = RefusedCount(objects: UInt64(objects), messages: UInt64(discarded))
+      call.audit(detail: count.auditDetail)
+      return count
     }
     router.streaming(PacsGatewayMethods.comparePacs) { try await self.mirrors.serve($0) }
     router.streaming(PacsGatewayMethods.sendInstance) { try await self.sendInstance($0) }
@@ -232,6 +268,34 @@ package final class GatewayService: NodeService {
       if error is DicomError { throw RPCError(.invalidArgument, "\(error)") }
       if error is DiskError { throw RPCError(.unavailable, "spool: \(error)") }
       throw remote.describe(error)
+    }
+  }
+}
+
+extension RefusedCount {
+  fileprivate var auditDetail: String {
+    "\(objects) objects" + (messages > 0 ? ", \(messages) HL7 messages" : "")
+  }
+}
+
+extension MessageStatus {
+  fileprivate func collect(into page: inout MetricsPage) {
+    for (name, help, value) in [
+      ("sfmedir_hl7_connections", "Open HL7 connections.", UInt64(connections)),
+      ("sfmedir_hl7_waiting_messages", "Messages not yet applied.", waitingCount),
+      ("sfmedir_hl7_backlog_seconds", "Age of the oldest one.", oldestWaitingSeconds),
+      ("sfmedir_hl7_refused_messages", "Messages that wait for a person.", refusedCount),
+    ] { page.gauge(name, help, value) }
+    for (name, help, value) in [
+      ("sfmedir_hl7_received_total", "Messages spooled and acknowledged.", received),
+      ("sfmedir_hl7_turned_away_total", "Messages not accepted.", turnedAway),
+      ("sfmedir_hl7_applied_total", "Messages that the owner took.", applied),
+      ("sfmedir_hl7_rejections_total", "Connections rejected.", rejectedConnections),
+    ] { page.counter(name, help, value) }
+    for one in unused {
+      page.counter(
+        "sfmedir_hl7_unused_total", "Messages of types that the archive does not use.",
+        one.messages, [("type", one.messageType)])
     }
   }
 }

@@ -3,7 +3,7 @@ import DaemonSupport
 import DicomNetwork
 import RPC
 
-/// The gateway's DICOM settings from `pacs.toml`: its application entity (AE) titles and ports, the
+/// The gateway's settings from `pacs.toml`: its application entity (AE) titles and ports, the
 /// limits of its spool of received objects, and the peers that may call it.
 package struct GatewaySettings: Sendable {
   enum Purpose: String, CaseIterable { case research, teaching }
@@ -13,6 +13,8 @@ package struct GatewaySettings: Sendable {
   /// The purpose of searches that are sent to the title SIMILAR, or nil if that title is off.
   let purpose: Purpose?
   let listen: Address?
+  /// The address for HL7 without TLS, or nil if that port is off.
+  let hl7Listen: Address?
   let tls: TLSFiles?
   let maximumAssociations: Int
   let timeout: Duration
@@ -23,6 +25,7 @@ package struct GatewaySettings: Sendable {
   let reserveBytes: UInt64
   let pacsPeers: [PACSPeer]
   let senders: [Caller]
+  let hl7Senders: [HL7Sender]
 
   package init(_ file: ConfigurationFile) throws(ConfigurationError) {
     title = try file.title("title", default: "SFMEDIR")
@@ -30,6 +33,7 @@ package struct GatewaySettings: Sendable {
     purpose = file.has("purpose") ? try file.choice("purpose") as Purpose : nil
     tls = file.has("tls") ? try TLSFiles(file.table("tls")) : nil
     listen = try tls == nil ? file.address("dicom_listen") : file.optionalAddress("dicom_listen")
+    hl7Listen = try file.optionalAddress("hl7_listen")
     maximumAssociations = try file.integer("maximum_associations", default: 16, in: 1...256)
     timeout = .seconds(try file.integer("timeout_seconds", default: 60, in: 1...3600))
     commitmentWait = .seconds(
@@ -39,6 +43,7 @@ package struct GatewaySettings: Sendable {
       UInt64(try file.integer("reserve_free_mib", default: 1024, in: 0...(1 << 24))) << 20
     pacsPeers = try file.tables("pacs").map(PACSPeer.init)
     senders = try file.tables("senders").map(Caller.init)
+    hl7Senders = try file.tables("hl7_senders").map(HL7Sender.init)
 
     guard title != similarTitle else { throw file.invalid("similar_title", "equals title") }
     guard Set(pacsPeers.map(\.title)).subtracting([Caller.anyTitle]).count == pacsPeers.count else {
@@ -47,8 +52,20 @@ package struct GatewaySettings: Sendable {
     guard purpose == nil || !pacsPeers.isEmpty else {
       throw file.invalid("purpose", "needs a [[pacs]] that takes the answers")
     }
-    guard tls != nil || (pacsPeers.map(\.caller) + senders).allSatisfy({ $0.tlsName == nil }) else {
-      throw file.invalid("tls", "is missing, but a peer has a tls_name")
+    guard tls?.listen != nil || (pacsPeers.map(\.caller) + senders).allSatisfy({ $0.tlsName == nil })
+    else { throw file.invalid("tls", "is missing or has no listen, but a peer has a tls_name") }
+    try checkHL7(file)
+  }
+
+  private func checkHL7(_ file: ConfigurationFile) throws(ConfigurationError) {
+    guard hl7Senders.isEmpty == (hl7Listen == nil && tls?.hl7Listen == nil) else {
+      throw file.invalid("hl7_senders", "and hl7_listen need each other; set both or neither")
+    }
+    guard Set(hl7Senders.map(\.name)).count == hl7Senders.count else {
+      throw file.invalid("hl7_senders", "needs a different name for each sender")
+    }
+    guard tls?.hl7Listen != nil || hl7Senders.allSatisfy({ $0.tlsName == nil }) else {
+      throw file.invalid("tls", "is missing or has no hl7_listen, but a sender has a tls_name")
     }
   }
 
@@ -68,6 +85,13 @@ package struct GatewaySettings: Sendable {
       ?? senders.filter { $0.title == title || $0.title == Caller.anyTitle }
   }
 
+  /// Returns the first HL7 sender that fits a connection.
+  ///
+  /// - Parameter hasName: whether the peer has shown a certificate for a name.
+  func hl7Sender(at host: String, hasName: (String) -> Bool) -> HL7Sender? {
+    hl7Senders.first { $0.mayCall(from: host) && $0.tlsName.map(hasName) != false }
+  }
+
   func lists(host: String) -> Bool {
     (pacsPeers.map(\.caller) + senders).contains { $0.mayCall(from: host) }
   }
@@ -80,17 +104,12 @@ struct Caller: Sendable {
   let title: String
   /// The name for which the peer must have a TLS certificate, or nil if it needs none.
   let tlsName: String?
-  private var networks: [Network] = []
+  private let networks: [Network]
 
   init(_ table: ConfigurationTable) throws(ConfigurationError) {
     title = try table.title("title")
     tlsName = try table.optionalString("tls_name")
-    for text in try table.strings("from") {
-      guard let network = Network(text) else {
-        throw table.invalid("from", "has '\(text)'; it takes \"10.1.2.3\" or \"10.1.0.0/16\"")
-      }
-      networks.append(network)
-    }
+    networks = try table.networks("from")
   }
 
   func mayCall(from host: String) -> Bool { networks.contains { $0.contains(host) } }
@@ -115,15 +134,17 @@ struct PACSPeer: Sendable {
   }
 }
 
-/// The hospital's own certificates for DICOM.
+/// The hospital's own certificates for DICOM and HL7, and the ports that use them.
 struct TLSFiles: Sendable {
-  let listen: Address
+  let listen: Address?
+  let hl7Listen: Address?
   private let certificate: String
   private let key: String
   private let authority: String
 
   init(_ table: ConfigurationTable) throws(ConfigurationError) {
-    listen = try table.address("listen")
+    hl7Listen = try table.optionalAddress("hl7_listen")
+    listen = try hl7Listen == nil ? table.address("listen") : table.optionalAddress("listen")
     certificate = try table.absolutePath("certificate_file")
     key = try table.absolutePath("key_file")
     authority = try table.absolutePath("authority_file")
@@ -144,6 +165,16 @@ struct TLSFiles: Sendable {
 }
 
 extension ConfigurationSection {
+  /// Reads a list of IP addresses and networks.
+  func networks(_ key: String) throws(ConfigurationError) -> [Network] {
+    try strings(key).map { text throws(ConfigurationError) in
+      guard let network = Network(text) else {
+        throw invalid(key, "has '\(text)'; it takes \"10.1.2.3\" or \"10.1.0.0/16\"")
+      }
+      return network
+    }
+  }
+
   fileprivate func title(
     _ key: String, default fallback: String? = nil
   ) throws(ConfigurationError) -> String {

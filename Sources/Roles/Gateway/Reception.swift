@@ -7,37 +7,16 @@ import RPC
 /// A connection counts against the limit of associations only after its admission. Until then it
 /// must make room for newer ones, so silent connections cannot block other callers.
 final class Reception: Sendable {
-  private final class Port: ListenerOwner {
-    let listener: Listener
-    let admit: @Sendable (AcceptedSocket) -> Void
-    let context: GatewayContext
-
-    init(
-      _ address: Address, _ context: GatewayContext,
-      admit: @escaping @Sendable (AcceptedSocket) -> Void
-    ) throws {
-      do { listener = try Listener(address: address, loop: context.loop) } catch {
-        throw RPCError(.unavailable, "DICOM: \(error)")
-      }
-      self.admit = admit
-      self.context = context
-    }
-
-    func accepted(_ socket: AcceptedSocket) { admit(socket) }
-    func acceptingPaused() { context.warn("cannot accept: too many open files", [:]) }
-  }
-
   private let services: Services
-  private let ports = Locked<[Port]>([])
+  private let ports = Locked<[ListeningPort]>([])
   /// Connections that are not admitted, oldest first.
   private let unadmitted = Locked<[(association: Association, host: String)]>([])
 
-  static let maximumUnadmitted = 64
   private static let requestTimeout = Duration.seconds(10)
 
   private var context: GatewayContext { services.context }
   /// The ports in use. The port with TLS is the last.
-  var portNumbers: [UInt16] { ports.withLock { $0.map(\.listener.port) } }
+  var portNumbers: [UInt16] { ports.withLock { $0.map(\.number) } }
 
   /// Opens the ports. The lookup of host names may block.
   init(_ services: Services) throws {
@@ -45,29 +24,19 @@ final class Reception: Sendable {
     let settings = context.settings
     for (address, tls) in [(settings.listen, nil), (settings.tls?.listen, context.tls?.server)] {
       guard let address else { continue }
-      let port = try Port(address, context) { self.admit($0, tls) }
+      let port = try ListeningPort("DICOM", at: address, context) { self.admit($0, tls) }
       ports.withLock { $0.append(port) }
     }
   }
 
-  func start() {
-    for port in ports.withLock({ $0 }) { context.loop.execute { port.listener.start(owner: port) } }
-  }
+  func start() { for port in ports.withLock({ $0 }) { port.start() } }
 
-  func close() {
-    for port in ports.withLock({ exchange(&$0, with: []) }) {
-      context.loop.execute { port.listener.close() }
-    }
-  }
+  func close() { for port in ports.withLock({ exchange(&$0, with: []) }) { port.close() } }
 
   private func admit(_ socket: AcceptedSocket, _ tls: TLSContext?) {
     let host = Address(socket.peerName)?.host ?? ""
-    let loop = context.loop
-    guard
-      let transport = tls.map({ socket.transport(tls: $0, on: loop) })
-        ?? socket.plainTransport(on: loop)
-    else { return }
-    makeRoom()
+    guard let transport = socket.transport(on: context.loop, tls: tls) else { return }
+    ListeningPort.surplus(among: unadmitted.withLock { $0 }, host: { $0.host })?.association.drop()
     let association = Association(transport, timeout: context.settings.timeout)
     // All unlisted hosts count as one.
     unadmitted.withLock { $0.append((association, context.settings.lists(host: host) ? host : "")) }
@@ -79,14 +48,6 @@ final class Reception: Sendable {
 
   private func forget(_ id: ObjectIdentifier) {
     unadmitted.withLock { $0.removeAll { ObjectIdentifier($0.association) == id } }
-  }
-
-  /// Drops the oldest connection of the host that has the most.
-  private func makeRoom() {
-    let waiting = unadmitted.withLock { $0 }
-    guard waiting.count >= Self.maximumUnadmitted else { return }
-    Dictionary(grouping: waiting, by: \.host).values.max { $0.count < $1.count }?[0]
-      .association.drop()
   }
 
   private func serve(_ association: Association, _ host: String) async {

@@ -7,6 +7,7 @@ import RPC
 struct Services: Sendable {
   let context: GatewayContext
   let forwarder: Forwarder
+  let messages: MessageForwarder
   let queries: SimilarQueries
   let commitments: Commitments
   let verifyingSender: VerifyingSender
@@ -18,6 +19,7 @@ struct Services: Sendable {
     self.readers = readers
     self.context = context
     forwarder = Forwarder(context)
+    messages = MessageForwarder(context)
     queries = SimilarQueries(context, readers)
     commitments = Commitments(context, forwarder)
     verifyingSender = VerifyingSender(context)

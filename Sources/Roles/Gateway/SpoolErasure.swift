@@ -20,10 +20,11 @@ struct SpoolErasure: Sendable {
   func run() async throws -> [String] {
     let locked = recovery.lockedEntries
     let entries = services.forwarder.entries + services.queries.entries
+    let messages = services.messages.entries
     // An erased site has no owner that could be asked.
     if erasures.contains(where: \.wholeSite) {
       try await services.commitments.remove(instances: Set(services.commitments.instanceUIDs))
-      try await remove(entries + locked.filter { !$0.isObject })
+      try await remove(entries + messages + locked.filter { [.query, .request].contains($0.kind) })
       return []
     }
     guard locked.isEmpty else {
@@ -33,8 +34,7 @@ struct SpoolErasure: Sendable {
     var erasedUIDs: Set<String> = []
     var doubtful: [SpoolEntry] = []
     var unreadable: [SpoolEntry] = []
-    for start in stride(from: 0, to: entries.count, by: Self.askedAtOnce) {
-      let part = Array(entries[start...].prefix(Self.askedAtOnce))
+    for part in Self.parts(of: entries) {
       let described = await blocking { part.map { ($0, describe($0)) } }
       unreadable += described.filter { $0.1 == nil }.map(\.0)
       let readable = described.compactMap { entry, instance in instance.map { (entry, $0) } }
@@ -43,17 +43,42 @@ struct SpoolErasure: Sendable {
       erasedUIDs.formUnion(answer.erased.map { readable[Int($0)].1.instanceUid })
       doubtful += answer.doubtful.map { readable[Int($0)].0 }
     }
-    let uids = Set(services.commitments.instanceUIDs).sorted()
-    for start in stride(from: 0, to: uids.count, by: Self.askedAtOnce) {
-      let part = Array(uids[start...].prefix(Self.askedAtOnce))
+    for part in Self.parts(of: Set(services.commitments.instanceUIDs).sorted()) {
       let answer = try await ask(about: part.map { SpooledInstance(instanceUid: $0) })
       erasedUIDs.formUnion(answer.erased.map { part[Int($0)] })
     }
     // Requests come first, because only the objects link some of them to the patient.
     try await services.commitments.remove(instances: erasedUIDs)
     try await remove(erased)
-    return remark(on: doubtful, "may be of the erased patient or of another one")
-      + remark(on: unreadable, "cannot be read, and may be of the erased patient")
+    return try await remarks(on: "objects", doubtful: doubtful, unreadable: unreadable)
+      + erase(among: messages)
+  }
+
+  /// Deletes the HL7 messages that name an erased patient or study, also as the former one of a
+  /// merge. Returns remarks for the receipt about what stays.
+  private func erase(among messages: [SpoolEntry]) async throws -> [String] {
+    var erased: Set<SpoolEntry> = []
+    var doubtful: Set<SpoolEntry> = []
+    var unreadable: [SpoolEntry] = []
+    for part in Self.parts(of: messages) {
+      let described = await blocking {
+        part.map { ($0, try? services.messages.read($0).subjects(arrivedAt: $0.number)) }
+      }
+      unreadable += described.filter { $0.1 == nil }.map(\.0)
+      let subjects = described.flatMap { entry, subjects in (subjects ?? []).map { (entry, $0) } }
+      for asked in Self.parts(of: subjects) {
+        let answer = try await ask(about: asked.map(\.1))
+        erased.formUnion(answer.erased.map { asked[Int($0)].0 })
+        doubtful.formUnion(answer.doubtful.map { asked[Int($0)].0 })
+      }
+    }
+    try await remove(Array(erased))
+    return remarks(on: "HL7 messages", doubtful: Array(doubtful), unreadable: unreadable)
+  }
+
+  /// Splits a list into the parts that fit into one question.
+  private static func parts<Element>(of all: [Element]) -> [[Element]] {
+    stride(from: 0, to: all.count, by: askedAtOnce).map { Array(all[$0...].prefix(askedAtOnce)) }
   }
 
   private func ask(about instances: [SpooledInstance]) async throws -> SpoolAnswer {
@@ -87,20 +112,62 @@ struct SpoolErasure: Sendable {
     if !objects.isEmpty {
       _ = try await services.forwarder.discard(objects.map(\.number), areErased: true)
     }
+    let messages = entries.filter { $0.kind == .message }
+    if !messages.isEmpty { _ = try await services.messages.discard(messages.map(\.number)) }
     // The work on a query ends when it finds its file gone.
-    try await blocking { try context.spool.remove(entries.filter { !$0.isObject }) }
+    let others = entries.filter { !$0.isObject && $0.kind != .message }
+    try await blocking { try context.spool.remove(others) }
     guard !entries.contains(where: context.spool.contains) else {
       throw RPCError(.notPurged, "an erased object waits for another copy of its instance")
     }
     await context.record("erased spooled objects", "\(entries.count) files")
   }
 
+  private func remarks(on noun: String, doubtful: [SpoolEntry], unreadable: [SpoolEntry])
+    -> [String]
+  {
+    remark(on: doubtful, "\(noun) in its spool may be of the erased patient or of another one")
+      + remark(
+        on: unreadable, "\(noun) in its spool cannot be read, and may be of the erased patient")
+  }
+
   private func remark(on entries: [SpoolEntry], _ text: String) -> [String] {
     let numbers = entries.filter(context.spool.contains).map(\.number).sorted()
     if numbers.isEmpty { return [] }
     let list = numbers.prefix(8).map { "\($0)" }.joined(separator: " ")
-    return [
-      "\(numbers.count) objects in its spool \(text); see 'sfmedir admin pacs status': \(list)"
-    ]
+    return ["\(numbers.count) \(text); see 'sfmedir admin pacs status': \(list)"]
+  }
+}
+
+extension HL7Message {
+  /// Returns each patient and study that the message names, as the owner compares them with its
+  /// tombstones. Returns nil if the message is too broken to tell whom it concerns.
+  fileprivate func subjects(arrivedAt milliseconds: UInt64) -> [SpooledInstance]? {
+    var named = patients.map { (studyUID: "", patient: $0) }
+    switch content {
+    case .results(let results):
+      named += results.filter { !$0.studyUID.isEmpty }.map { ($0.studyUID, $0.patient) }
+    case .changes(let changes):
+      for change in changes {
+        guard var former = change.former else { continue }
+        // MRG has no birth date and seldom a name, and an id alone does not prove who is meant.
+        former.birthDate = change.patient.birthDate
+        if former.name.isEmpty { former.name = change.patient.name }
+        named.append(("", former))
+      }
+    case .malformed: if patients.allSatisfy(\.ids.isEmpty) { return nil }
+    case .unused: break
+    }
+    func cut(_ value: String) -> String { value.shortened(toBytes: 400) }
+    return named.flatMap { uid, patient in
+      zip(patient.ids.isEmpty ? [""] : patient.ids, patient.issuers + [""]).map { id, issuer in
+        let alias = PatientAlias(
+          issuer: cut(issuer), id: cut(id), birthDate: cut(patient.birthDate),
+          name: cut(patient.name))
+        return SpooledInstance(
+          study: ListedStudy(studyUid: cut(uid), patient: alias),
+          arrivedAtMilliseconds: milliseconds)
+      }
+    }
   }
 }

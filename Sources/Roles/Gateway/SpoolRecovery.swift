@@ -25,6 +25,7 @@ final class SpoolRecovery: Sendable {
     let entries = try spool.recover()
     locked.withLock { $0 = entries.filter(\.isLocked) }
     services.forwarder.add(entries.filter(\.isObject).map { ($0, series(of: $0)) })
+    services.messages.resume(entries.filter { $0.kind == .message })
     resume(entries.filter { !$0.isLocked })
   }
 
@@ -102,6 +103,7 @@ final class SpoolRecovery: Sendable {
       return entry
     }
     services.forwarder.unlock(entries.filter(\.isObject))
+    services.messages.unlock(entries.filter { $0.kind == .message })
     resume(entries)
     // An erasure must find each entry, either here or with its service.
     locked.withLock { $0 = [] }

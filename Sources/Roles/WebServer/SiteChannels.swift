@@ -3,15 +3,21 @@ import Messages
 import RPC
 import SiteClient
 
-/// Connections to the owner's and the user's daemon.
+/// Connections to the owner's and the user's daemon, and to the gateways.
 struct SiteChannels: Sendable {
   typealias Pair = Site.Channels
 
   /// Several pairs of connections, of which each person uses only one. A browser that stops reading
   /// holds flow-control credit of its connection.
   private let pairs: [Pair]
+  /// Returns a new channel to the gateway with this name, or nil if the site has none. The caller
+  /// closes it.
+  let gateway: @Sendable (String) -> Channel?
 
-  init(count: Int = 8, _ make: () throws -> Pair) rethrows {
+  init(
+    count: Int = 8, gateway: @escaping @Sendable (String) -> Channel?, _ make: () throws -> Pair
+  ) rethrows {
+    self.gateway = gateway
     pairs = try (0..<count).map { _ in try make() }
   }
 

@@ -32,7 +32,9 @@ extension NodeDaemon {
       limits.streamWindowBytes = limits.maximumFrameBytes + (64 << 10)
       limits.connectionWindowBytes = (Dispatcher.maximumOfPerson + 8) * limits.streamWindowBytes
       let dialer = node.dialer(limits: limits)
-      let site = SiteChannels { daemons.channels(of: node, dialer) }
+      let site = SiteChannels(gateway: { node.channel(toGateway: $0, dialer) }) {
+        daemons.channels(of: node, dialer)
+      }
       let service = try await blocking {
         try WebService(settings, tls: tls, node: node, site: site, listen: listen)
       }

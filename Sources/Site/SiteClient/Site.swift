@@ -19,7 +19,7 @@ package struct Site: Sendable {
   }
 
   private let caller: Caller
-  private let channel: @Sendable (Role) throws -> Channel
+  private var channel: @Sendable (Role) throws -> Channel
   /// The free text that says why the calls are made, for the audit.
   private var reason: String?
   /// The HL7 sender for which a gateway calls.
@@ -102,6 +102,13 @@ package struct Site: Sendable {
   package func with(sender: String) -> Site {
     var site = self
     site.sender = sender
+    return site
+  }
+
+  /// Returns a client whose calls all go to one daemon, such as a gateway.
+  package func calling(_ daemon: Channel) -> Site {
+    var site = self
+    site.channel = { _ in daemon }
     return site
   }
 

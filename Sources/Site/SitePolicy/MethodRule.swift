@@ -67,6 +67,7 @@ extension AuditSettings {
     "kept files": .init("kept against a note", .security),
     // Events of the gateway.
     "received objects": .init("received objects", .received),
+    "received messages": .init("received messages", .received),
     "sent objects": .init("sent objects", .sent),
     "sent similar cases": .init("sent similar cases", .sent),
     "reported commitment": .init("reported commitment", .query),

@@ -46,6 +46,16 @@ import Testing
     #expect(answers.lines[2].contains("3 acknowledged files") && !report.isHealthy)
   }
 
+  @Test mutating func onlyARefusedMessageMakesTheClusterUnhealthy() {
+    report.state?.slaves = []
+    var gateway = DaemonReport(role: .gateway, address: "h:2", node: "gateway-1")
+    gateway.add(DaemonStatusReply(unsafeFiles: UnsafeFiles(waitingMessages: 2)))
+    report.daemons.append(gateway)
+    #expect(report.isHealthy)
+    report.daemons[1].unsafeFiles?.refusedMessages = 1
+    #expect(!report.isHealthy)
+  }
+
   @Test mutating func aSheetOnAnyKeyServerIsNotHealthy() {
     report.daemons += ["kce-2", "kce-1"].map {
       DaemonReport(role: .keyControl, address: "h:2", node: $0)

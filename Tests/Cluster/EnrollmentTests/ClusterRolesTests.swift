@@ -72,12 +72,14 @@ import Testing
     reader admin operator: UserStatus
     gateway: Similar CheckSpool DoubtRefiled
     gateway uploader: CheckInstances CheckBarred CompareStudies GetBucketLag
-    uploader: DiscardRefused ComparePacs SendInstance
+    web uploader: DiscardRefused
+    uploader: ComparePacs SendInstance
     uploader: Move ListObjections ListEntries ReadReport ListWaitingReports
     uploader: ExportKeptOut ImportKeptOut ExportLists ImportList
     uploader: ExportAttachments ExportRemovedFile ImportAttachments FinishImport
-    uploader admin operator: OwnerStatus GatewayStatus
-    uploader admin: RetryRefused
+    uploader admin operator: OwnerStatus
+    web uploader admin operator: GatewayStatus
+    web uploader admin: RetryRefused
     uploader: ImageOwner/CompleteID
     uploader officer: Withhold FindErasureSubjects
     mo: CheckExcluded

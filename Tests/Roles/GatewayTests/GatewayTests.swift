@@ -177,7 +177,7 @@ import Testing
 
   @Test func silentConnectionsTakeNoPlaceOfAnAssociation() async throws {
     try await Hospital.run("maximum_associations = 1") { hospital in
-      let silent = try (0..<Reception.maximumUnadmitted + 5).map { _ in
+      let silent = try (0..<ListeningPort.maximumUnadmitted + 5).map { _ in
         try PlainClient(port: hospital.address.port)
       }
       try await hospital.call { _ in

@@ -31,12 +31,14 @@ final class Hospital: Daemons, AuditTrail, ListenerOwner, @unchecked Sendable {
     var damaged: Set<String> = []
     var siteError: RPCError?
     var stored: [String: [UInt8]] = [:]
-    /// The owner answers for these instances with a failure.
+    /// The owner answers for these instances, or control IDs of messages, with a failure.
     var failures: [String: RPCError] = [:]
     /// A stream with this instance breaks before any answer.
     var poison: String?
     /// The number of objects in each stream that was answered.
     var streams: [Int] = []
+    /// The sender and the control ID of each applied HL7 message.
+    var messages: [String] = []
     var queries: [String] = []
     var audit: [String] = []
     var archived: [String: DataSet] = [:]

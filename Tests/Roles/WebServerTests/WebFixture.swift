@@ -11,7 +11,7 @@ import Testing
 
 @testable import WebServer
 
-/// A web server without sockets. One daemon answers for owner and user. Its catalogue is a fake.
+/// A web server without sockets. One daemon answers for all roles. Its catalogue is a fake.
 /// `make check WHAT=page` uses real daemons and a real browser.
 final class WebFixture: Sendable {
   let network: TestNetwork
@@ -46,6 +46,16 @@ final class WebFixture: Sendable {
         return CheckFilesReply(files: request.fileDigests.map { _ in StoreReply() })
       }
       router.unary(ImageOwnerMethods.move) { _, _ in ChangeReply() }
+      router.unary(PacsGatewayMethods.gatewayStatus) { _, _ in
+        let message = SpooledMessage(number: 7, reason: "wrong character set")
+        return GatewayStatusReply(messages: MessageStatus(refused: [message]))
+      }
+      for method in [PacsGatewayMethods.retryRefused, PacsGatewayMethods.discardRefused] {
+        router.unary(method) { request, call in
+          note(call)
+          return RefusedCount(messages: request.numbers == [7] ? 1 : 0)
+        }
+      }
       daemons.register(on: &router)
     }.server
     try restart()
@@ -56,10 +66,13 @@ final class WebFixture: Sendable {
   }
 
   func restart() throws {
+    let channels = try SiteChannels(
+      count: 1, gateway: { [unowned self] in $0 == "gateway-1" ? try? channel() : nil }
+    ) { (try channel(), try channel()) }
     let web = try WebContext(
       WebSettings(listen: Address(host: "127.0.0.1", port: 1), url: "https://cases.example"),
       identity: network.identity(.web, node), stateDirectory: folder.path,
-      site: SiteChannels(count: 1) { (try channel(), try channel()) }, audit: network.audit,
+      site: channels, audit: network.audit,
       logger: network.log.logger, clock: clock, fetch: provider.fetch)
     context.withLock { $0 = web }
   }

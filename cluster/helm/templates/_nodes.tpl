@@ -7,7 +7,7 @@ mo: {count: {{ .Values.mo.replicas }}, port: 7403, callers: [web, gateway, parti
 mu: {count: {{ .Values.mu.replicas }}, port: 7404, callers: [web, gateway, operator]}
 web: {count: {{ .Values.web.replicas }}, port: 7406, callers: [operator], public: 7480}
 gateway:
-  {count: {{ .Values.gateway.replicas }}, port: 7405, callers: [operator], public: 11112}
+  {count: {{ .Values.gateway.replicas }}, port: 7405, callers: [operator, web], public: 11112}
 coordinator:
   {count: {{ min 1 .Values.coordinator.replicas }}, port: 7407, callers: [participant, operator]}
 participant: {count: {{ min 1 .Values.participant.replicas }}, port: 7408, callers: [operator]}

@@ -30,6 +30,8 @@ spec:
     {{- else }}
     - {name: dicom, port: 11112}
     - {name: dicom-tls, port: 2762}
+    - {name: hl7, port: 2575}
+    - {name: hl7-tls, port: 2576}
     {{- end }}
 {{- end }}
 {{- if and $facts.count $policy.enabled }}
@@ -60,7 +62,7 @@ spec:
       from:
         - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ $policy.monitoring }}}}
     {{- with $facts.public }}
-    - ports: [{port: {{ . }}}{{ if eq $role "gateway" }}, {port: 2762}{{ end }}]
+    - ports: [{port: {{ . }}}{{ if eq $role "gateway" }}, {port: 2762}, {port: 2575}, {port: 2576}{{ end }}]
       from:
         {{- range $policy.hospital }}
         - ipBlock: {cidr: {{ . }}}

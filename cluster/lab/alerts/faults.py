@@ -244,12 +244,14 @@ def damage_campaign(cluster):
         (folder / "state").write_bytes(bytes(4096))
 
 
-@fault("keep an old object from the owner", "SfmedirGatewayBacklog gateway-1")
+@fault("keep an old object and a message from the owner", "SfmedirGatewayBacklog gateway-1",
+       "SfmedirMessagesWait gateway-1")
 def strand_object(cluster):
     cluster.kill("mo-1")
     with cluster.stopped("gateway-1"):
         # The name begins with the time of arrival.
         (cluster.disks["gateway-1"].folder / "spool/1_41_00_object").write_bytes(bytes(200))
+        (cluster.disks["gateway-1"].folder / "spool/2_41_01_message").write_bytes(bytes(200))
 
 
 @fault("take away a PACS whose mirror is incomplete", "SfmedirMirrorBehind gateway-1",

@@ -26,11 +26,11 @@ PORTS = {
     "Witness": {7410},
     "Slave": {7431},
     "WebServer": {7406, 7480},
-    "Gateway": {7405, 2762, 11112},
+    "Gateway": {7405, 2575, 2576, 2762, 11112},
     "Coordinator": {7407},
 }
 # The hospital's network may call these.
-PUBLIC_PORTS = {7480, 2762, 11112}
+PUBLIC_PORTS = {7480, 2575, 2576, 2762, 11112}
 
 
 @pytest.fixture(scope="module")

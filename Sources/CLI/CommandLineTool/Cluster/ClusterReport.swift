@@ -42,7 +42,8 @@ struct ClusterReport: Sendable {
   private var isSound: Bool {
     guard let state, (daemons + slaves).allSatisfy({ $0.works || !$0.isUsed }) else { return false }
     // A refused file never becomes safe by itself.
-    if daemons.contains(where: { $0.unsafeFiles?.refused ?? 0 > 0 }) { return false }
+    let spools = daemons.compactMap(\.unsafeFiles)
+    if spools.contains(where: { $0.refused > 0 || $0.refusedMessages > 0 }) { return false }
     return state.slaves.allSatisfy(\.isWell) && state.missingKeys.isEmpty
       && (state.repair ?? RepairStatus()).lostFiles == 0 && state.storeProblem == nil
   }

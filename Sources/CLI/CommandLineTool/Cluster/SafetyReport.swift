@@ -53,10 +53,13 @@ struct SafetyReport {
       faults.append(missing.missingKeysText)
     }
     for daemon in report.daemons {
-      guard let refused = daemon.unsafeFiles?.refused, refused > 0 else { continue }
-      faults.append(
-        "the archive has refused \(Units.count(refused, "file")) that \(daemon.name) has"
-          + " acknowledged; 'sfmedir admin pacs status' says why")
+      guard let spool = daemon.unsafeFiles else { continue }
+      for (count, noun) in [(spool.refused, "file"), (spool.refusedMessages, "HL7 message")]
+      where count > 0 {
+        faults.append(
+          "the archive has refused \(Units.count(count, noun)) that \(daemon.name) has"
+            + " acknowledged; 'sfmedir admin pacs status' says why")
+      }
     }
     if report.state == nil, report.daemons.contains(where: { $0.role == .master }) {
       faults.append(

@@ -100,6 +100,11 @@ struct DevUpCommand: ToolCommand {
   @Flag(help: "Add a DICOM gateway at \(DevPlan.dicomAddress); see docs/operate/pacs.md.")
   var pacs = false
 
+  @Flag(
+    name: .customLong("hl7"),
+    help: "Add the gateway, with an HL7 port at \(DevPlan.hl7Address); see docs/operate/hl7.md.")
+  var hl7 = false
+
   @Flag(help: "Add a coordinator, and a participant for each owner (docs/operate/federation.md).")
   var training = false
 
@@ -165,7 +170,7 @@ struct DevUpCommand: ToolCommand {
     if numbers.contains(where: { $0 != nil }) || repairSettings != DevRepair() { return true }
     if synthetic != nil { return true }
     if model != nil || encoder != nil { return true }
-    return pacs || training || noWeb
+    return pacs || hl7 || training || noWeb
   }
 
   func validate() throws {
@@ -217,7 +222,8 @@ struct DevUpCommand: ToolCommand {
     var settings = DevSettings(
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
-    settings.addedRoles = (pacs ? [.gateway] : []) + (noWeb ? [] : [.web])
+    settings.addedRoles = (pacs || hl7 ? [.gateway] : []) + (noWeb ? [] : [.web])
+    settings.opensHL7 = hl7
     let plan = try folder.loadPlan()
     settings.isSynthetic =
       synthetic ?? plan?.isSynthetic ?? (EncoderSource.variable("SFMEDIR_SYNTHETIC") == "1")

@@ -10,7 +10,7 @@ import Terminal
 struct PacsCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "pacs",
-    abstract: "Inspect the DICOM gateway, and compare the archive with a PACS.",
+    abstract: "Inspect the gateway for DICOM and HL7, and compare the archive with a PACS.",
     subcommands: [
       PacsStatusCommand.self, PacsSyncCommand.self, PacsProofCommand.self, PacsRetryCommand.self,
       PacsDiscardCommand.self,
@@ -20,7 +20,7 @@ struct PacsCommand: AsyncParsableCommand {
 struct PacsStatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
-    abstract: "Show the gateway's mirrors, and its waiting and refused objects.",
+    abstract: "Show the gateway's mirrors, and its waiting and refused objects and messages.",
     discussion: """
       EXAMPLE
         sfmedir admin pacs status
@@ -32,12 +32,16 @@ struct PacsStatusCommand: ClusterCommand {
       failing, behind), hours, paused, problem, lag_seconds, compared_at_milliseconds, rounds, \
       studies, waiting_studies, missing_objects, incomplete_days, bytes_per_second, \
       studies_per_hour, expected_end_milliseconds, undated, undated_studies, calendar (year, \
-      days); then one {"type":"gateway"} with node, title, purpose, \
+      days); {"type":"refused_message"} and {"type":"waiting_message"} for the oldest 100 such HL7 \
+      messages, with number, sender, message_type, control_id, received_at_milliseconds, reason; \
+      then one {"type":"gateway"} with node, title, purpose, \
       associations, waiting, oldest_waiting_seconds, waiting_queries, refused, spool_bytes, \
-      quota_bytes, received, stored, answers, dropped, dropped_by_reason, problems.
+      quota_bytes, received, stored, answers, dropped, dropped_by_reason, problems, \
+      hl7_connections, rejected_hl7_connections, waiting_messages, refused_messages, \
+      received_messages, applied_messages, turned_away_messages, unused_messages.
 
-      Exit codes: 0; 1 there are problems or refused objects, or a mirror is incomplete, \
-      failing or behind.
+      Exit codes: 0; 1 there are problems, refused objects or refused messages, or a mirror is \
+      incomplete, failing or behind.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -46,6 +50,7 @@ struct PacsStatusCommand: ClusterCommand {
     let status = try await connection.remote(.gateway, output).call(
       PacsGatewayMethods.gatewayStatus, Empty())
     let oldest = Units.duration(seconds: Double(status.oldestWaitingSeconds))
+    let messages = status.messages ?? MessageStatus()
     let lines = [
       "gateway      \(status.node), title \(status.title), \(status.associations) associations",
       "backlog      \(status.waitingObjects) waiting"
@@ -61,7 +66,7 @@ struct PacsStatusCommand: ClusterCommand {
         + "\(status.answers) answered",
     ]
     let mirrors = status.mirrors.flatMap(\.lines)
-    for line in lines + mirrors + status.problems.map({ "problem      \($0)" }) {
+    for line in lines + messages.lines + mirrors + status.problems.map({ "problem      \($0)" }) {
       output.print(printable(line))
     }
     list(
@@ -70,8 +75,9 @@ struct PacsStatusCommand: ClusterCommand {
     list(
       status.waiting, as: "waiting", next: "wait, or 'sfmedir admin pacs discard NUMBER'", output)
     list(status.dropped.reversed(), as: "dropped", next: nil, output)
+    messages.list(to: output)
     for mirror in status.mirrors { output.emit(JSONObject(type: "mirror", mirror.json)) }
-    output.emit([
+    var summary: JSONObject = [
       "type": "gateway", "node": .string(status.node), "title": .string(status.title),
       "purpose": .string(status.purpose), "associations": JSONValue(status.associations),
       "waiting": JSONValue(status.waitingObjects),
@@ -82,11 +88,14 @@ struct PacsStatusCommand: ClusterCommand {
       "stored": JSONValue(status.storedObjects), "answers": JSONValue(status.answers),
       "dropped": JSONValue(status.droppedObjects), "problems": JSONValue(status.problems),
       "dropped_by_reason": DropCounts(status.droppedCounts).json,
-    ])
+    ]
+    for member in messages.json.members { summary[member.key] = member.value }
+    output.emit(summary)
     let areWell = status.mirrors.allSatisfy {
       [.off, .copying, .complete].contains($0.state) && $0.incompleteDays == 0
     }
-    return status.problems.isEmpty && status.refused.isEmpty && areWell ? .success : .someFailed
+    let hasRefused = !status.refused.isEmpty || messages.refusedCount > 0
+    return status.problems.isEmpty && !hasRefused && areWell ? .success : .someFailed
   }
 
   private func list(_ objects: [SpooledObject], as state: String, next: String?, _ output: Output) {
@@ -104,6 +113,57 @@ struct PacsStatusCommand: ClusterCommand {
     output.print()
     output.print(table)
     if let next { output.print("next: \(next)") }
+  }
+}
+
+extension MessageStatus {
+  fileprivate var lines: [String] {
+    guard isOn || waitingCount + refusedCount > 0 else { return [] }
+    let oldest = Units.duration(seconds: Double(oldestWaitingSeconds))
+    let types = unused.map { "\($0.messages) \($0.messageType)" }.joined(separator: ", ")
+    return [
+      "HL7          \(isOn ? Units.count(connections, "connection") : "off"), "
+        + "\(waitingCount) waiting\(waitingCount > 0 ? " for up to \(oldest)" : ""), "
+        + "\(refusedCount) refused",
+      "since start  \(received) received, \(applied) applied, \(turnedAway) turned away, "
+        + "\(Units.count(rejectedConnections, "connection")) rejected",
+    ] + (unused.isEmpty ? [] : ["unused       \(types)"])
+  }
+
+  fileprivate var json: JSONObject {
+    var types: JSONObject = [:]
+    for one in unused { types[one.messageType] = JSONValue(one.messages) }
+    return [
+      "hl7_connections": JSONValue(connections),
+      "rejected_hl7_connections": JSONValue(rejectedConnections),
+      "waiting_messages": JSONValue(waitingCount), "refused_messages": JSONValue(refusedCount),
+      "received_messages": JSONValue(received), "applied_messages": JSONValue(applied),
+      "turned_away_messages": JSONValue(turnedAway), "unused_messages": .object(types),
+    ]
+  }
+
+  fileprivate func list(to output: Output) {
+    for (state, messages) in [("refused", refused), ("waiting", waiting)] {
+      for message in messages { output.emit(JSONObject(type: "\(state)_message", message.json)) }
+      // A healthy backlog needs no list.
+      let failed = messages.filter { !$0.reason.isEmpty }
+      if failed.isEmpty { continue }
+      var table = Table([
+        .init(state), .init("received"), .init("from"), .init("type"), .init("control id"),
+        .init("reason"),
+      ])
+      for message in failed {
+        table.add([
+          "\(message.number)", Units.time(milliseconds: message.number), message.sender,
+          message.messageType, message.controlID, message.reason,
+        ])
+      }
+      output.print()
+      output.print(table)
+      if state == "refused" {
+        output.print("next: 'sfmedir admin pacs retry' or 'sfmedir admin pacs discard'")
+      }
+    }
   }
 }
 
@@ -132,7 +192,7 @@ extension MirrorStatus {
 struct RefusedOptions: ParsableArguments, Sendable {
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "Numbers from 'sfmedir admin pacs status'.") var numbers: [UInt64] = []
-  @Flag(help: "All refused objects.") var all = false
+  @Flag(help: "All refused objects and messages.") var all = false
 
   func validate() throws {
     guard all == numbers.isEmpty else { throw ValidationError("give either numbers or --all") }
@@ -143,16 +203,20 @@ struct RefusedOptions: ParsableArguments, Sendable {
   ) async throws -> ExitStatus {
     let reply = try await connection.remote(.gateway, output).call(
       method, RefusedSelection(numbers: numbers))
-    output.emit(["type": "summary", done: JSONValue(reply.objects)])
-    output.print("\(Units.count(reply.objects, "object")) \(done)")
-    return reply.objects < Set(numbers).count ? .notFound : .success
+    let total = reply.objects + reply.messages
+    output.emit(["type": "summary", done: JSONValue(total)])
+    if reply.objects > 0 || total == 0 {
+      output.print("\(Units.count(reply.objects, "object")) \(done)")
+    }
+    if reply.messages > 0 { output.print("\(Units.count(reply.messages, "message")) \(done)") }
+    return total < Set(numbers).count ? .notFound : .success
   }
 }
 
 struct PacsRetryCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "retry",
-    abstract: "Hand refused objects to the owner's daemon again.",
+    abstract: "Hand refused objects and HL7 messages to the owner's daemon again.",
     discussion: """
       EXAMPLE
         sfmedir admin pacs retry --all
@@ -171,7 +235,7 @@ struct PacsRetryCommand: ClusterCommand {
 struct PacsDiscardCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "discard",
-    abstract: "Delete refused or waiting objects from the spool.",
+    abstract: "Delete refused or waiting objects and HL7 messages from the spool.",
     discussion: """
       This cannot be undone. The senders were told that the objects are stored, so the spool may \
       have the only copy.

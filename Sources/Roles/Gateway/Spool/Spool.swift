@@ -1,8 +1,8 @@
 import Base
 import Glibc
 
-/// A folder with an encrypted entry for each acknowledged object, query and request for commitment
-/// (docs/formats/spool.md). All methods block on the disk.
+/// A folder with an encrypted entry for each acknowledged object, query, request for commitment and
+/// HL7 message (docs/formats/spool.md). All methods block on the disk.
 ///
 /// A small object is appended to a batch. Any other entry is a file, which gets its name when its
 /// content is durable. An entry's name says all that the gateway needs to order its work. A second

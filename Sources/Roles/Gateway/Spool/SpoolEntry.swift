@@ -1,6 +1,6 @@
 import Base
 
-/// An object, a query or a request for storage commitment in the spool.
+/// An object, a query, a request for storage commitment or an HL7 message in the spool.
 struct SpoolEntry: Sendable, Hashable {
   enum Kind: String {
     case object
@@ -8,15 +8,16 @@ struct SpoolEntry: Sendable, Hashable {
     case note
     case query
     case request
+    case message
   }
 
   /// A rising number, which is about the time of arrival in milliseconds since 1970. No two objects
   /// or queries have the same.
   let number: UInt64
   let kind: Kind
-  /// The calling title.
+  /// The calling title, or the name of an HL7 sender.
   let title: String
-  /// The hash of the instance UID, from ``key(_:)``; for a request a random value.
+  /// The hash of the instance UID, from ``key(_:)``; for a request or a message a random value.
   let instance: String
   var sizeBytes: UInt64 = 0
   var refusal: String?

@@ -84,6 +84,9 @@ struct Route: Sendable {
     Route("POST /api/cases/{id}/viewer") { try await ViewerLogins(web: $0.web).makeLink($0) },
     Route("GET /api/ids/{id}") { try await CaseRoutes(context: $0).complete() },
     Route("GET /api/health") { try await HealthRoutes(context: $0).describe() },
+    Route("GET /api/messages") { try await MessageRoutes(context: $0).list() },
+    Route("POST /api/messages/retry") { try await MessageRoutes(context: $0).retry() },
+    Route("POST /api/messages/discard") { try await MessageRoutes(context: $0).discard() },
     Route("GET /api/findings") { try await FindingRoutes(context: $0).describe() },
     Route("PATCH /api/findings") { try await FindingRoutes(context: $0).change() },
     Route("POST /api/tables") { try await TableRoutes(context: $0).read() },
@@ -216,8 +219,9 @@ struct Dispatcher {
     case .open(let handler): return try await handler(web, request)
     case .loggedIn(let handler):
       // The page polls these routes, so they must not prolong an idle session.
+      let polled = ["GET /api/session", "GET /api/health", "GET /api/messages"]
       let login = try await LoginRoutes(web: web).login(
-        of: request, prolongs: !["GET /api/session", "GET /api/health"].contains(route.name))
+        of: request, prolongs: !polled.contains(route.name))
       return try await Self.run(
         RequestContext(web: web, login: login, request: request, names: names), handler)
     }

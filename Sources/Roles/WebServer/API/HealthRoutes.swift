@@ -28,11 +28,15 @@ struct HealthRoutes {
     let unsafeFiles = nodes.reduce(UInt64(0)) {
       $0.addingClamped($1.verdict?.unsafeFiles?.count ?? 0)
     }
+    let messages = nodes.reduce(UInt64(0)) {
+      $0.addingClamped($1.verdict?.unsafeFiles?.waitingMessages ?? 0)
+    }
     let pixels = await context.site.pixelStatus() ?? PixelStatus()
     let backlogs: JSONObject = [
       "series_to_check": JSONValue(pixels.waitingSeries),
       "shadows_to_repair": JSONValue(state.repair?.pendingShadows ?? 0),
       "shadows_without_slave": JSONValue(state.repair?.waitingShadows ?? 0),
+      "messages_to_apply": JSONValue(messages),
       "files_to_embed": JSONValue(user.filesToEmbed),
       "files_to_recode": JSONValue(user.filesToRecode),
       "series_to_derive": JSONValue(user.seriesToDerive),
@@ -119,6 +123,8 @@ struct HealthRoutes {
       "problem": .string(node.verdict?.problem ?? ""),
       "alarms": JSONValue(node.verdict?.alarms ?? []),
       "refused_files": JSONValue(node.verdict?.unsafeFiles?.refused ?? 0),
+      "waiting_messages": JSONValue(node.verdict?.unsafeFiles?.waitingMessages ?? 0),
+      "refused_messages": JSONValue(node.verdict?.unsafeFiles?.refusedMessages ?? 0),
     ]
   }
 }

@@ -1,15 +1,17 @@
-// Whether the archive is safe: the answers of 'sfmedir status'. This view changes nothing.
+// Whether the archive is safe: the answers of 'sfmedir status'.
 import { get, session } from "/api.js";
 import { $, button, counted, fill, h, moment, place, table } from "/dom.js";
 import { findingSection } from "/findings.js";
 import { forecast } from "/forecast.js";
 import { sheet } from "/lists.js";
+import { messageSections } from "/messages.js";
 import { mirrorSection } from "/mirror.js";
 
 const REFRESH_MILLISECONDS = 5000;
 const BACKLOGS = {
   shadows_to_repair: "Shadows to rebuild",
   shadows_without_slave: "Shadows that wait for a slave",
+  messages_to_apply: "HL7 messages to apply",
   files_to_index: "Files to index",
   files_to_embed: "Files to embed",
   reports_to_embed: "Series whose reports are not yet compared by meaning",
@@ -30,6 +32,7 @@ const ADVICE = [
   [/^patient changed$/, "Check that the files now have the right patient.", "wrong-change"],
   [/^partial import$/, "Import the file of labels again.", "audit-alarm"],
   [/^study in doubt$/, "Decide whose the study is.", "audit-alarm"],
+  [/^refused messages$/, "An uploader can see why, and retry or discard them.", "daemon-down"],
   [/^refused files$/, "'sfmedir admin pacs status' says why, and what to do.", "daemon-down"],
   [/unreadable|missing/, "Run 'sfmedir check' to learn which files are affected.", "audit-alarm"],
   [/^(forbidden|emergency|officer|root)/, "Ask an officer whether this was meant.", "key-stolen"],
@@ -69,14 +72,15 @@ export async function announceAlarms() {
 
 export function health({ signal }) {
   hideAlarms();
-  const view = sheet("Health", "health", signal, draw);
+  const messages = messageSections(signal);
+  const view = sheet("Health", "health", signal, (state) => draw(state, messages));
   const refresh = () =>
     setTimeout(() => signal.aborted || view.load().then(refresh), REFRESH_MILLISECONDS);
   view.ready.then(refresh);
   return view;
 }
 
-function draw(state) {
+function draw(state, messages) {
   const todo = problems(state);
   const waiting = Object.entries(BACKLOGS).filter(([key]) => state.backlogs[key] > 0);
   const backlog = ([key, text]) =>
@@ -87,6 +91,7 @@ function draw(state) {
     h("div.answers", answers(state)),
     h("h2", "Alarms and faults"),
     todo.length ? todo : h("p.muted", "None is known."),
+    (state.daemons ?? []).map(messages),
     state.mirrors.map(mirrorSection),
     state.slaves.length > 0 && [
       h("h2", "Slaves"),
@@ -148,10 +153,12 @@ function problems({ slaves, daemons, loss_alarms_at: holders }) {
   const ofLock = ({ node, unlocked_bytes: bytes, lock_problem: problem }) =>
     problem && line(node, `${size(bytes)} not locked: ${problem}`, "not locked");
   const isListed = (list, name) => list?.some(({ node }) => node === name);
-  const ofDaemon = ({ node, reports, problem, alarms, refused_files: refused }) => [
+  const ofDaemon = ({ node, reports, problem, alarms, refused_files: refused, ...spool }) => [
     !reports && !isListed(ill, node) && line(node, "it does not report", "silent"),
     problem && line(node, problem, "fault"),
     refused > 0 && line(node, `the archive refuses ${counted(refused, "file")}`, "refused files"),
+    spool.refused_messages > 0 &&
+      line(node, `${counted(spool.refused_messages, "HL7 message")} refused`, "refused messages"),
     alarms.map((alarm) => line(node, `alarm “${alarm}”`, alarm, true)),
   ];
   return [

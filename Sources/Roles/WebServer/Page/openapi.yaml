@@ -311,8 +311,8 @@ paths:
                   not_yet_safe_files: {type: integer, description: "The files that a gateway has acknowledged, and that only it has."}
                   all_read_at: {type: [string, "null"], description: "The oldest of the slaves' last complete scrubs. Null if one has had none."}
                   slaves: {<<: *objects, description: "Each has node, state, well, stored_bytes, free_bytes, growth_bytes_per_day, full_at (the time at which it will be full at that rate, or null), backlog_bytes, unlocked_bytes and lock_problem, which says why Object Lock does not protect these bytes."}
-                  backlogs: {type: object, additionalProperties: {type: integer}, description: "The numbers of shadows and files that wait for each kind of background work."}
-                  daemons: {type: [array, "null"], description: "Each has node, role, reports, problem, alarms and refused_files. Null if the KCE does not answer."}
+                  backlogs: {type: object, additionalProperties: {type: integer}, description: "The numbers of shadows, files and messages that wait for each kind of background work."}
+                  daemons: {type: [array, "null"], description: "Each has node, role, reports, problem, alarms, refused_files, waiting_messages and refused_messages. Null if the KCE does not answer."}
                   pixel_limitation: {type: string, description: "Why only original CT, MR and PET slices leave without names, or empty."}
                   encoders: {<<: *objects, description: "Each has name, version, default and modalities. One that is not the default and has no modality only compares its former embeddings."}
                   encoder_problem: {type: string, description: "Why an inference server cannot be used now, or empty."}
@@ -320,6 +320,53 @@ paths:
                   findings: {$ref: "#/components/schemas/Learned"}
                   growth: {type: [object, "null"], description: "Has counted_at and months. Each of these has month (YYYY-MM), modality, files and bytes: what the site has stored then, and still has. Null if the files are not counted yet."}
                   loss_alarms_at: {<<: *texts, description: "The daemons that have an open alarm about loss."}
+  /api/messages:
+    get:
+      operationId: listMessages
+      summary: The HL7 messages that wait at a gateway; it needs the role uploader
+      parameters:
+        - {name: gateway, in: query, required: true, schema: {type: string}, description: "The gateway's node, as in /api/health."}
+      responses:
+        <<: *problems
+        "200":
+          description: Each list has the oldest 100.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  refused: {<<: *objects, description: "Those that wait for a person. Each has number, sender, message_type, control_id, received_at_milliseconds and reason."}
+                  refused_count: {type: integer}
+                  waiting: {<<: *objects, description: "Those that the gateway is still handing over, with the same keys."}
+                  waiting_count: {type: integer}
+  /api/messages/retry:
+    post:
+      operationId: retryMessages
+      summary: Let a gateway try a refused HL7 message again; it needs the role uploader
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [gateway], additionalProperties: false,
+                     properties: {gateway: {type: string, minLength: 1, maxLength: 127},
+                                  number: {type: integer, minimum: 1, maximum: 9007199254740992, description: "Without it, all refused messages and objects."}}}
+      responses:
+        <<: *problems
+        "200": {description: The gateway tries again., content: {application/json: {schema: {type: object, required: [queued], properties: {queued: {type: integer}}}}}}
+  /api/messages/discard:
+    post:
+      operationId: discardMessage
+      summary: Delete an HL7 message from a gateway's spool for ever; it needs the role uploader
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [gateway, number], additionalProperties: false,
+                     properties: {gateway: {type: string, minLength: 1, maxLength: 127},
+                                  number: {type: integer, minimum: 1, maximum: 9007199254740992}}}
+      responses:
+        <<: *problems
+        "200": {description: It is deleted., content: {application/json: {schema: {type: object, required: [discarded], properties: {discarded: {type: integer}}}}}}
   /api/search:
     post:
       operationId: search
