@@ -18,7 +18,8 @@ public struct ImageOwnerLimits: Sendable {
   /// refused.
   public var queueLimit = 256
   /// The number of files that a gateway, or a person through the web server, may remove or replace
-  /// in a day.
+  /// in a day. It also limits the final reports and patients that such a person, or an HL7 sender,
+  /// may change in a day.
   public var removalsPerDay = 2000
   /// The highest rate at which the background job computes new hash codes for stored objects after
   /// a change of the model, in objects per second.

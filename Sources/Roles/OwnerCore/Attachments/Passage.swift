@@ -97,6 +97,8 @@ struct PassageWork {
   var replacedEntries: Set<[UInt8]> = []
   /// The studies that lose stored files to another patient, until an alarm has named them.
   var unreported: Set<StudyID> = []
+  /// The patients who are merged, or lose pictures to another person.
+  var joined: Set<PatientID> = []
 }
 
 extension Draft {
@@ -119,6 +121,7 @@ extension Draft {
       let key = PassageWork.Key(from: passage.from, to: passage.to, files: files)
       guard passages.carried.insert(key).inserted else { continue }
       new.append(passage)
+      if passage.event != .correction { passages.joined.insert(passage.from.patient) }
       if changesPatient(passage) { passages.unreported.insert(passage.from.study) }
     }
     if new.isEmpty { return }

@@ -2,9 +2,13 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteMessages
+import SiteRules
 
-/// Raises alarms about callers who give files another patient, or change many series or files
-/// within a day. The masters keep the sums of each caller's changes, so neither a restart nor a
+/// Raises alarms about callers who change far more than usual, and enforces the daily limit of
+/// changes to reports and patients (docs/runbooks/audit-alarm.md#many-changes).
+///
+/// The masters keep the sums of each caller, and a row its ledger. So neither a restart nor a
 /// second owner resets them.
 final class ChangeAlarms: Sendable {
   private struct Raised: Hashable {
@@ -14,32 +18,172 @@ final class ChangeAlarms: Sendable {
     /// The level of the alarm: 1 when a sum has reached its limit, one more each time it has
     /// doubled, and 0 for a refused change.
     let step: Int
+    var kind: CountedChange?
+  }
+
+  /// What only this daemon knows about the present day. Without it, bounds are stricter.
+  private struct Today {
+    var number: UInt64 = 0
+    /// The routine work of each author that no ledger has yet.
+    var routine: [String: UInt64] = [:]
+    /// The marks of the committed ``DraftTally`` values.
+    var marks: Set<Int> = []
   }
 
   private static let seriesLimit: UInt64 = 25
   private static let fileLimit: UInt64 = 1000
-  private static let day = Duration.days(1)
+  /// The routine work for which a commit writes the ledger, although it has no other change.
+  private static let routineAtOnce: UInt64 = 200
+  private static let maximumAuthors = 4096
+  private static let maximumMarks = 1 << 19
   private let audit: (any AuditTrail)?
   private let raised = Locked<Set<Raised>>([])
+  private let today = Locked(Today())
+
+  private static var midnight: Timestamp {
+    Timestamp(milliseconds: dayNumber * Duration.days(1).wholeMilliseconds)
+  }
+
+  private static var dayNumber: UInt64 {
+    Runtime.clock.wallMilliseconds() / Duration.days(1).wholeMilliseconds
+  }
 
   init(audit: (any AuditTrail)?) { self.audit = audit }
+
+  // MARK: Reports and patients
+
+  /// Counts what the rows do to reports and patients, and passes them to `commit`. Throws
+  /// `TooManyRemovals` if that exceeds the daily limit.
+  ///
+  /// The caller's ledger is then the first row. So no change is stored without its count, and of
+  /// two concurrent commits one is repeated.
+  func counting(
+    _ rows: [PlainRow], of draft: Draft, _ kind: DraftKind, by command: PlainRow.Command,
+    commit: ([PlainRow]) async throws -> Void
+  ) async throws {
+    if rows.isEmpty || kind == .job { return try await commit(rows) }
+    let author = command.person
+    let counted = DraftTally(of: rows, in: draft, kind, by: author) { mark in
+      withToday { $0.marks.contains(mark) }
+    }
+    var tally = counted.tally
+    if tally == ChangeTally() { return try await commit(rows) }
+    guard let earlier = takeRoutine(of: author, ifDueWith: tally) else {
+      try await commit(rows)
+      return remember(routine: tally.routine, marks: counted.marks, of: author)
+    }
+    tally.routine += earlier
+    let accounts: [(account: ChangeAccount, reached: [CountedChange])]
+    do {
+      var row = try await ledgerRow(of: author, beside: draft)
+      var ledger = row.value(ChangeLedger.self) ?? ChangeLedger()
+      accounts = ledger.add(tally, of: draft.context.sender, on: Self.dayNumber)
+      // The masters limit the files that an upload replaces.
+      if tally.hasChanges, draft.context.hasRemovalBudget, command.action != .store {
+        for entry in accounts { try await checkLimit(of: entry.account, command, draft.owner) }
+      }
+      row.set(ledger, parent: nil)
+      try await commit([row.next(by: command)] + rows)
+    } catch {
+      remember(routine: earlier, of: author)
+      throw error
+    }
+    remember(routine: 0, marks: counted.marks, of: author)
+    guard let first = accounts.first(where: { !$0.reached.isEmpty }) else { return }
+    for change in first.reached { try await raise(change, of: first.account, command) }
+  }
+
+  /// Keeps routine work for the author's next commit with a ledger.
+  func remember(routine: UInt64, marks: [Int] = [], of author: String) {
+    withToday { today in
+      if today.routine.count >= Self.maximumAuthors { today.routine = [:] }
+      if today.marks.count >= Self.maximumMarks { today.marks = [] }
+      today.routine[author, default: 0] += routine
+      today.marks.formUnion(marks)
+    }
+  }
+
+  /// Returns the routine work that the ledger lacks, or nil if the ledger need not be written.
+  private func takeRoutine(of author: String, ifDueWith tally: ChangeTally) -> UInt64? {
+    withToday { today -> UInt64? in
+      let earlier = today.routine[author] ?? 0
+      guard tally.hasChanges || earlier + tally.routine >= Self.routineAtOnce else { return nil }
+      today.routine[author] = nil
+      return earlier
+    }
+  }
+
+  private func withToday<Value: Sendable>(_ body: (inout Today) -> Value) -> Value {
+    let number = Self.dayNumber
+    return today.withLock { today in
+      if today.number != number { today = Today(number: number) }
+      return body(&today)
+    }
+  }
+
+  /// Reads the ledger just before the commit, which leaves little time for a conflict.
+  private func ledgerRow(of author: String, beside draft: Draft) async throws -> PlainRow {
+    let name = ChangeLedger.rowType.name(for: draft.naming.token(ofMemberBehind: author))
+    let lookup = try Draft(at: draft.owner, draft.context)
+    try await lookup.load([], .samples, typed: [name.id])
+    return lookup.before(name)
+  }
+
+  private func checkLimit(of account: ChangeAccount, _ command: PlainRow.Command, _ owner: Owner)
+    async throws
+  {
+    let isOfAll = account.sender == ChangeLedger.allSenders
+    let limit = UInt64(owner.limits.removalsPerDay) * (isOfAll ? ChangeLedger.limitsOfAllSenders : 1)
+    guard account.total > limit else { return }
+    let person = Self.person(of: account, command)
+    throw try await refusal(
+      "\(isOfAll ? "the senders of " : "")\(person) may change \(limit) final reports and patients"
+        + " a day (removals_per_day)", of: person)
+  }
+
+  private func raise(_ kind: CountedChange, of account: ChangeAccount, _ command: PlainRow.Command)
+    async throws
+  {
+    let person = Self.person(of: account, command)
+    let count = account.count(of: kind)
+    let bound = account.bound(of: kind)
+    let change =
+      switch kind {
+      case .reports: "replaced or withdrawn final reports or diagnoses of \(count) studies"
+      case .merges: "merged \(count) patients, or moved their studies,"
+      case .renames: "renamed or corrected \(count) patients"
+      }
+    let usual = account.usual.map { "usual are \($0[kind])" } ?? "it has no usual level yet"
+    try await raise(
+      Raised(person: person, since: Self.midnight, step: Self.step(count / bound), kind: kind),
+      "mass change",
+      "\(person) has \(change) today; \(usual), and the bound is \(bound); see 'sfmedir history"
+        + " --person \(person) --since 1d'")
+  }
+
+  private static func person(of account: ChangeAccount, _ command: PlainRow.Command) -> String {
+    account.sender == ChangeLedger.allSenders
+      ? Attribution.member(of: command.person) : command.person
+  }
+
+  // MARK: Other changes
 
   /// Raises an alarm when a sum reaches its limit, and again whenever it has doubled.
   func note(_ reply: CommitReply, of command: PlainRow.Command) async throws {
     guard let sums = reply.sums else { return }
     let multiple = max(sums.series / Self.seriesLimit, sums.files / Self.fileLimit)
     guard multiple > 0 else { return }
-    let step = UInt64.bitWidth - multiple.leadingZeroBitCount
+    let person = Attribution.member(of: command.person)
     let since = Timestamp(milliseconds: reply.sumsSinceMilliseconds)
     try await raise(
-      Raised(person: command.person, since: since, step: step), "mass change",
-      "\(command.person) has changed \(SubjectCounts(series: sums.series, files: sums.files).text)"
-        + " within a day; see 'sfmedir history --person \(command.person)'")
+      Raised(person: person, since: since, step: Self.step(multiple)), "mass change",
+      "\(person) has changed \(SubjectCounts(series: sums.series, files: sums.files).text)"
+        + " within a day; see 'sfmedir history --person \(person)'")
   }
 
   /// Raises an alarm if files of these studies have got another patient, however few they are.
   ///
-  /// It is no alarm about loss: a PACS corrects patients every day, and erasures must not wait.
+  /// It is no alarm about loss, so that erasures need not wait.
   func noteNewPatient(of studies: [StudyID], by command: PlainRow.Command) async throws {
     guard let first = studies.first?.shortID else { return }
     let others = studies.count > 1 ? " and of \(studies.count - 1) more" : ""
@@ -49,13 +193,16 @@ final class ChangeAlarms: Sendable {
     try await audit?.record(AuditEvent(action: "patient changed", detail: detail, isAlarm: true))
   }
 
-  /// Raises one alarm a day for a caller whose budget is spent.
-  func noteRefusal(_ problem: String, of command: PlainRow.Command) async throws {
-    let now = Runtime.clock.wallMilliseconds()
-    let midnight = Timestamp(milliseconds: now - now % Self.day.wholeMilliseconds)
+  /// Returns the error for a caller whose daily limit is spent, and raises one alarm a day.
+  func refusal(_ problem: String, of person: String) async throws -> RPCError {
     try await raise(
-      Raised(person: command.person, since: midnight, step: 0),
-      "too many removals", "refused: \(problem)")
+      Raised(person: person, since: Self.midnight, step: 0), "too many removals",
+      "refused: \(problem)")
+    return RPCError(.tooManyRemovals, problem)
+  }
+
+  private static func step(_ multiple: UInt64) -> Int {
+    UInt64.bitWidth - multiple.leadingZeroBitCount
   }
 
   private func raise(_ alarm: Raised, _ action: String, _ detail: String) async throws {
@@ -73,85 +220,18 @@ final class ChangeAlarms: Sendable {
   }
 }
 
-extension ChangeEffects {
-  /// The time within which a scanner sends a whole series. A file that arrives later counts as a
-  /// change of the stored series.
-  package static let lateAfter = Duration.hours(1)
-
-  /// Counts the series and files that the rows change. The rows are compared with their stored
-  /// versions, so the count does not depend on the method that has changed them.
-  ///
-  /// - Parameter record: the object that is stored with the rows.
-  init(of rows: [PlainRow], in draft: Draft, storing record: ObjectRecord?) {
-    // A rejection note also keeps out instances that have not arrived yet.
-    self.init(files: UInt64(record?.rejected.count ?? 0))
-    let newFiles = record?.fileCount ?? 0
-    var touchedSeries: Set<SeriesID?> = []
-    // A typed row follows from files, or comes with a change of other rows that counts.
-    for row in rows where row.name.kind != .typed && !row.content.action.isOfJob {
-      let before = draft.before(row.name)
-      if row.name.kind == .object {
-        if add(object: row, before, newFiles, draft) {
-          touchedSeries.insert(SeriesID(row.facts.parent))
-        }
-      } else if !Self.losesSomething(row, before, draft) {
-        // The rows of a new series change nothing that was stored.
-        if newFiles == 0 { files += 1 }
-      } else if row.name.kind == .labels, !row.facts.parent.isEmpty {
-        touchedSeries.insert(SeriesID(row.facts.parent))
-        files += 1
-      } else {
-        let counts = draft.found.counts(row.name.id)
-        // The limit keeps a master's numbers from overflowing the sums.
-        series += min(max(1, counts.series), 1 << 32)
-        files += min(max(1, counts.files), 1 << 32)
-      }
-    }
-    series += UInt64(touchedSeries.count)
-  }
-
-  /// Counts the files that an object's row removes, restores, or adds to a stored series late or
-  /// for another person. Returns whether the object loses files.
-  private mutating func add(object row: PlainRow, _ before: PlainRow, _ new: UInt32, _ draft: Draft)
-    -> Bool
-  {
-    guard before.version > 0 else {
-      let series = draft.before(RowName(.series, row.facts.parent))
-      let end = series.writtenAt + Self.lateAfter
-      let isLate = series.content.person != row.content.person || end < row.writtenAt
-      if series.version > 0, isLate { files += UInt64(new) }
-      return false
-    }
-    let removed = Set(row.facts.removed).subtracting(before.facts.removed).count
-    removedFiles += UInt64(removed)
-    files += UInt64(Set(row.facts.removed).symmetricDifference(before.facts.removed).count)
-    return removed > 0
-  }
-
-  private static func losesSomething(_ row: PlainRow, _ before: PlainRow, _ draft: Draft) -> Bool {
-    switch row.name.kind {
-    case .consent: return row.facts.withheld != before.facts.withheld
-    case .study:
-      // A further Patient ID counts, because that patient's objection then applies to the study.
-      return !before.content.patient.isEmpty && row.facts != before.facts
-    case .series:
-      let study = draft.before(RowName(.study, before.facts.parent))
-      return before.version > 0 && row.facts.collection != before.facts.collection
-        || !study.content.patient.isEmpty && row.facts.parent != before.facts.parent
-    case .labels:
-      // A label of a narrower level hides another one as well as overwriting it would.
-      guard let subject = Subject(row.name.id) else { return true }
-      let above = draft.found.objects(of: subject).first?.lineage.subjects.prefix { $0 != subject }
-      let wider = (above ?? []).reduce([Label]()) {
-        $0.overridden(by: draft.before(.labels($1)).content.labels)
-      }
-      let kept = wider.overridden(by: row.content.labels)
-      return !wider.overridden(by: before.content.labels).allSatisfy(kept.contains)
-    default: return false
-    }
+extension Owner {
+  /// Counts messages that have changed nothing. A caller with many messages may change more.
+  package func noteRoutine(messages: Int, _ context: CallContext) {
+    guard let author = context.author else { return }
+    alarms.remember(routine: UInt64(clamping: messages), of: author)
   }
 }
 
-extension RowAction {
-  fileprivate var isOfJob: Bool { self == .derive || self == .rewrap }
+extension SiteNaming {
+  /// Returns the token under which an author's changes are summed up. All senders of a gateway have
+  /// the gateway's token.
+  func token(ofMemberBehind author: String) -> [UInt8] {
+    token(.caller, Identity.person(named: Attribution.member(of: author)))
+  }
 }

@@ -4,6 +4,7 @@ import Logging
 import Messages
 import RPC
 import SiteMessages
+import SiteRules
 
 /// Commits drafts for one command. Every change of stored data goes through this type, so removal
 /// budgets and alarms hold for all methods (docs/design/archive.md, section 4). Each commit
@@ -70,16 +71,19 @@ package struct Committer: Sendable {
   @discardableResult
   package func commit(_ draft: Draft) async throws -> UInt32 {
     try await complete(draft)
-    let rows = draft.changes.map { $0.next(by: command) }
-    let conditions = draft.conditions(besides: rows)
+    let changes = nextRows(of: draft)
+    let conditions = draft.conditions(besides: changes)
+    let kind = DraftKind(of: draft, rows: changes, action: command.action)
     var undoDays: UInt32 = 0
-    let parts = rows.parts(ofBytes: RowLimits.commitBytes, sizeBytes: RowCipher.maximumBytes)
-    for (index, part) in parts.enumerated() {
-      // The first part may change the counts.
-      let counts = index == 0 ? draft.tokenCounts(besides: part) : []
-      undoDays = try await commit(part, conditions, counts, of: draft) {
-        try await owner.rows.send($0, context)
-      }.undoDays
+    try await owner.alarms.counting(changes, of: draft, kind, by: command) { rows in
+      let parts = rows.parts(ofBytes: RowLimits.commitBytes, sizeBytes: RowCipher.maximumBytes)
+      for (index, part) in parts.enumerated() {
+        // The first part may change the counts.
+        let counts = index == 0 ? draft.tokenCounts(besides: part) : []
+        undoDays = try await commit(part, conditions, counts, of: draft, kind) {
+          try await owner.rows.send($0, context)
+        }.undoDays
+      }
     }
     try await followUp(draft)
     return undoDays
@@ -87,30 +91,41 @@ package struct Committer: Sendable {
 
   /// Whether the draft is small enough to be committed with an object.
   func fitsObject(_ draft: Draft) -> Bool {
-    draft.changes.reduce(0) { $0 + RowCipher.maximumBytes(of: $1.next(by: command)) }
-      < RowLimits.commitBytes / 2 - 1024
+    nextRows(of: draft).reduce(0) { $0 + RowCipher.maximumBytes(of: $1) }
+      < RowLimits.commitBytes / 2 - ChangeLedger.maximumBytes - 1024
+  }
+
+  private func nextRows(of draft: Draft) -> [PlainRow] {
+    draft.changes.map { changed in
+      var row = changed.next(by: command)
+      if row.name.kind == .labels { row.markLabels(inheritedFrom: draft.before(row.name)) }
+      return row
+    }
   }
 
   /// Stores an object together with the draft, which must have the object's row. Returns the size
   /// of the object's shadows in bytes.
   package func commit(_ draft: Draft, with object: SealedObject) async throws -> UInt64 {
     try await complete(draft, storing: object.record)
-    let rows = draft.changes.map { $0.next(by: command) }
+    let changes = nextRows(of: draft)
+    let kind = DraftKind(of: draft, rows: changes, action: command.action)
     var shadowBytes: UInt64 = 0
-    _ = try await commit(
-      rows, draft.conditions(besides: rows), draft.tokenCounts(besides: rows), of: draft,
-      storing: object.record
-    ) { commit in
-      var record = object.record
-      // The index key (K_IDX) may have got a new version since the object was sealed.
-      let keys = owner.keys.ring
-      if record.pictures.first?.code?.indexKeyVersion != keys.current(.index)?.version {
-        let cipher = PictureCipher(ObjectKeys(own: object.key))
-        record.pictures = try ObjectCoder.remasked(record, cipher, keys: keys).pictures
+    try await owner.alarms.counting(changes, of: draft, kind, by: command) { rows in
+      _ = try await commit(
+        rows, draft.conditions(besides: rows), draft.tokenCounts(besides: rows), of: draft, kind,
+        storing: object.record
+      ) { commit in
+        var record = object.record
+        // The index key (K_IDX) may have got a new version since the object was sealed.
+        let keys = owner.keys.ring
+        if record.pictures.first?.code?.indexKeyVersion != keys.current(.index)?.version {
+          let cipher = PictureCipher(ObjectKeys(own: object.key))
+          record.pictures = try ObjectCoder.remasked(record, cipher, keys: keys).pictures
+        }
+        let reply = try await put(object, new: GroupedObject(record: record, commit: commit))
+        shadowBytes = reply.shadowBytes
+        return reply.commit ?? CommitReply()
       }
-      let reply = try await put(object, new: GroupedObject(record: record, commit: commit))
-      shadowBytes = reply.shadowBytes
-      return reply.commit ?? CommitReply()
     }
     try await followUp(draft, storing: object.record)
     return shadowBytes
@@ -141,13 +156,12 @@ package struct Committer: Sendable {
 
   private func commit(
     _ rows: [PlainRow], _ conditions: [RowVersion], _ tokenCounts: [TokenCount], of draft: Draft,
-    storing record: ObjectRecord? = nil,
+    _ kind: DraftKind, storing record: ObjectRecord? = nil,
     send: (RowCommit) async throws -> CommitReply
   ) async throws -> CommitReply {
     try draft.checkDamagedObjects()
-    let effects = ChangeEffects(of: rows, in: draft, storing: record)
-    let caller = draft.naming.token(
-      .caller, Identity.person(named: Attribution.member(of: command.person)))
+    let effects = ChangeEffects(of: rows, in: draft, kind, storing: record)
+    let caller = draft.naming.token(ofMemberBehind: command.person)
     let budget = owner.limits.removalsPerDay
     let summary = CommitSummary(rows, storing: record, in: draft)
     do {
@@ -166,13 +180,12 @@ package struct Committer: Sendable {
       }
       try await owner.alarms.note(reply, of: command)
       let moved = exchange(&draft.passages.unreported, with: [])
-      try await owner.alarms.noteNewPatient(of: moved.sorted(), by: command)
+      if kind == .other { try await owner.alarms.noteNewPatient(of: moved.sorted(), by: command) }
       return reply
     } catch let refusal as RPCError where refusal.reason == .tooManyRemovals {
       let problem =
         "\(command.person) may remove or replace \(budget) files a day (removals_per_day)"
-      try await owner.alarms.noteRefusal(problem, of: command)
-      throw RPCError(.tooManyRemovals, problem)
+      throw try await owner.alarms.refusal(problem, of: command.person)
     } catch let refusal as RPCError {
       for rule in owner.commitRules {
         if let better = await rule.explain(refusal, of: rows, in: draft) { throw better }
