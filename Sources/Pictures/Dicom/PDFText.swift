@@ -95,18 +95,17 @@ private enum DraftMarks {
   private static func status(of line: String) -> ReportRecord.Status? {
     // A heading with a colon introduces an earlier version that the document quotes.
     guard line.utf8.count <= 200, line.last != ":" else { return nil }
-    let written = line.split { !$0.isLetter }
-    let words = written.map { $0.lowercased() }
-    let known = words.prefix { word in
-      [marks, finals, denials, companions].contains { $0.contains(word) }
+    // Any explanation may follow, as in "Draft - to be reviewed by a consultant".
+    let heading = line.drop { !$0.isLetter }.prefix { !"-–—(|".contains($0) }
+    let words = heading.split { !$0.isLetter }.map { $0.lowercased() }
+    let lists = [marks, finals, denials, companions]
+    guard words.allSatisfy({ word in lists.contains { $0.contains(word) } }) else { return nil }
+    let isFinal = words.contains(where: finals.contains)
+    if words.contains(where: marks.contains) || isFinal && words.contains(where: denials.contains) {
+      return .preliminary
     }
-    let isFinal = known.contains(where: finals.contains)
-    let isDenied = known.contains(where: denials.contains)
-    // "PRELIMINARY REPORT - to be reviewed by a consultant".
-    let isShouted = !written.prefix(known.count).contains { $0.contains(where: \.isLowercase) }
-    guard known.count == words.count || isShouted else { return nil }
-    if known.contains(where: marks.contains) || isFinal && isDenied { return .preliminary }
-    return isFinal && known.count == words.count ? .final : nil
+    // "Signed" alone may be the caption of an empty field.
+    return isFinal && words.count > 1 ? .final : nil
   }
 
   /// Removes the large or turned letters of a page if they spell a mark, and returns whether they

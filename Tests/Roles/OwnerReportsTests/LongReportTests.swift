@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import ImageTestSupport
 import Messages
 import OwnerTestSupport
@@ -74,6 +75,32 @@ import Testing
     #expect(try await reports(of: document.fileID) == [cut])
     try await fixture.pass("reports")
     #expect(try await reports(of: document.fileID) == [text])
+  }
+
+  @Test func theJobReadsTheStatusThatFormatTwoHasNotStored() async throws {
+    var draft = report("Osteosarcoma.")
+    draft.set(DicomTag(0x0040, 0xA493, .cs), "UNVERIFIED")
+    let document = try await fixture.storeInFormatOne(draft.file()) { file in
+      let edition = ReportEdition(id: "1.2.3.90", status: .ofFile)
+      file.description.identity?.metadata?.labels = [
+        Label(key: Label.report, value: "Osteosarcoma.", edition: edition)
+      ]
+    }
+    func stored() async throws -> [Label] {
+      try await fixture.listed(.id(document.fileID))[0].metadata?.labels.filter(\.isReport) ?? []
+    }
+    #expect(try await stored().map(\.awaitsReading) == [true])
+    try await fixture.pass("reports")
+    #expect(try await stored().map { $0.isDraft && $0.isTextOfFile } == [true])
+  }
+
+  @Test func aDocumentThatCannotBeReadMakesItsReportPartial() async throws {
+    let call = try await fixture.channel.open(
+      ImageOwnerMethods.readDocument, CallOptions(timeout: .seconds(300)))
+    try await call.send(DocumentHeader(sizeBytes: 5))
+    try await call.send(bulk: Array("%PDF-".utf8))
+    try await call.finishSending()
+    #expect(try await call.receiveOnly() == DocumentText(isPartial: true))
   }
 
   @Test func theJobMarksNoPatientAfterItsFirstCompletePass() async throws {
