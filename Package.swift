@@ -336,7 +336,7 @@ package.targets += layer(
     "Transport", "WebServer", crypto]),
   .testTarget(name: "GatewayTests", dependencies: ["Base", "Cases", "DaemonSupport", "Dicom",
     "DicomNetwork", "Enrollment", "Gateway", "Messages", "RPC", "Secrets", "Simulator",
-    "SiteMessages", "TestScheduling", "TestSupport"]),
+    "SiteClient", "SiteMessages", "TestScheduling", "TestSupport"]),
   .testTarget(name: "OwnerCoreTests", dependencies: ["Base", "Cases", "Dicom", "ImagePipeline",
     "ImageTestSupport", "Imaging", "Messages", "OwnerCore", "OwnerTestSupport", "RPC",
     "SiteMessages", "SiteRules", "TestScheduling", "TestSupport"]),

@@ -24,7 +24,8 @@ final class CallerNames: Sendable {
   func names(of context: CallContext) -> Names {
     let claim = context.metadata.first { $0.key == Attribution.personKey }
       .map { String(decoding: $0.value.prefix(300), as: UTF8.self).harmless(300) }
-    let key = Key(caller: .init(context), standIn: context.standIn, claim: claim, sender: context.sender)
+    let key = Key(
+      caller: .init(context), standIn: context.standIn, claim: claim, sender: context.sender)
     if let names = known.withLock({ $0[key] }) { return names }
     var names = Names(
       caller: context.standIn?.uri ?? key.caller.name, person: context.person?.uri ?? "",

@@ -253,6 +253,24 @@ void   sfmedir__v1__import_lease__init
   static const Sfmedir__V1__ImportLease init_value = SFMEDIR__V1__IMPORT_LEASE__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__change_tally__init
+                     (Sfmedir__V1__ChangeTally         *message)
+{
+  static const Sfmedir__V1__ChangeTally init_value = SFMEDIR__V1__CHANGE_TALLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__change_account__init
+                     (Sfmedir__V1__ChangeAccount         *message)
+{
+  static const Sfmedir__V1__ChangeAccount init_value = SFMEDIR__V1__CHANGE_ACCOUNT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__change_ledger__init
+                     (Sfmedir__V1__ChangeLedger         *message)
+{
+  static const Sfmedir__V1__ChangeLedger init_value = SFMEDIR__V1__CHANGE_LEDGER__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__abandoned_import__init
                      (Sfmedir__V1__AbandonedImport         *message)
 {
@@ -4472,6 +4490,237 @@ const ProtobufCMessageDescriptor sfmedir__v1__import_lease__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__import_lease__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__change_tally__field_descriptors[5] =
+{
+  {
+    "routine",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeTally, routine),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reports",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeTally, reports),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "own_reports",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeTally, own_reports),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "merges",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeTally, merges),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "renames",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeTally, renames),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__change_tally__field_indices_by_name[] = {
+  3,   /* field[3] = merges */
+  2,   /* field[2] = own_reports */
+  4,   /* field[4] = renames */
+  1,   /* field[1] = reports */
+  0,   /* field[0] = routine */
+};
+static const ProtobufCIntRange sfmedir__v1__change_tally__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__change_tally__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ChangeTally",
+  "ChangeTally",
+  "Sfmedir__V1__ChangeTally",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ChangeTally),
+  5,
+  sfmedir__v1__change_tally__field_descriptors,
+  sfmedir__v1__change_tally__field_indices_by_name,
+  1,  sfmedir__v1__change_tally__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_tally__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__change_account__field_descriptors[6] =
+{
+  {
+    "sender",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeAccount, sender),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "day",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeAccount, day),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "today",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeAccount, today),
+    &sfmedir__v1__change_tally__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_excessive",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeAccount, is_excessive),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "days",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ChangeAccount, n_days),
+    offsetof(Sfmedir__V1__ChangeAccount, days),
+    &sfmedir__v1__change_tally__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "usual",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeAccount, usual),
+    &sfmedir__v1__change_tally__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__change_account__field_indices_by_name[] = {
+  1,   /* field[1] = day */
+  4,   /* field[4] = days */
+  3,   /* field[3] = is_excessive */
+  0,   /* field[0] = sender */
+  2,   /* field[2] = today */
+  5,   /* field[5] = usual */
+};
+static const ProtobufCIntRange sfmedir__v1__change_account__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__change_account__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ChangeAccount",
+  "ChangeAccount",
+  "Sfmedir__V1__ChangeAccount",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ChangeAccount),
+  6,
+  sfmedir__v1__change_account__field_descriptors,
+  sfmedir__v1__change_account__field_indices_by_name,
+  1,  sfmedir__v1__change_account__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_account__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__change_ledger__field_descriptors[1] =
+{
+  {
+    "accounts",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ChangeLedger, n_accounts),
+    offsetof(Sfmedir__V1__ChangeLedger, accounts),
+    &sfmedir__v1__change_account__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__change_ledger__field_indices_by_name[] = {
+  0,   /* field[0] = accounts */
+};
+static const ProtobufCIntRange sfmedir__v1__change_ledger__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__change_ledger__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ChangeLedger",
+  "ChangeLedger",
+  "Sfmedir__V1__ChangeLedger",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ChangeLedger),
+  1,
+  sfmedir__v1__change_ledger__field_descriptors,
+  sfmedir__v1__change_ledger__field_indices_by_name,
+  1,  sfmedir__v1__change_ledger__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_ledger__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__abandoned_import__field_descriptors[1] =
 {
   {
@@ -7225,7 +7474,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_out_import__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_out_import__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__carried__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__carried__field_descriptors[13] =
 {
   {
     "subjects",
@@ -7335,8 +7584,59 @@ static const ProtobufCFieldDescriptor sfmedir__v1__carried__field_descriptors[9]
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "announced_values",
+    220,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, announced_values),
+    &sfmedir__v1__patient_record__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "announced_merge",
+    221,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, announced_merge),
+    &sfmedir__v1__patient_doubt__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "announcement_times",
+    222,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, announcement_times),
+    &sfmedir__v1__announcement_log__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waiting_merge",
+    223,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Carried, value_case),
+    offsetof(Sfmedir__V1__Carried, waiting_merge),
+    &sfmedir__v1__waiting_announcement__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__carried__field_indices_by_name[] = {
+  10,   /* field[10] = announced_merge */
+  9,   /* field[9] = announced_values */
+  11,   /* field[11] = announcement_times */
   4,   /* field[4] = dataset */
   5,   /* field[5] = dataset_case */
   1,   /* field[1] = decision */
@@ -7345,13 +7645,15 @@ static const unsigned sfmedir__v1__carried__field_indices_by_name[] = {
   7,   /* field[7] = kept_statements */
   6,   /* field[6] = removed_file */
   0,   /* field[0] = subjects */
+  12,   /* field[12] = waiting_merge */
   3,   /* field[3] = waiting_result */
 };
-static const ProtobufCIntRange sfmedir__v1__carried__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__carried__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 135, 7 },
-  { 0, 9 }
+  { 220, 9 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__carried__descriptor =
 {
@@ -7361,10 +7663,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__carried__descriptor =
   "Sfmedir__V1__Carried",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Carried),
-  9,
+  13,
   sfmedir__v1__carried__field_descriptors,
   sfmedir__v1__carried__field_indices_by_name,
-  2,  sfmedir__v1__carried__number_ranges,
+  3,  sfmedir__v1__carried__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__carried__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -1024,7 +1024,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[14] =
 {
   {
     "central",
@@ -1183,18 +1183,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "clause_drafts",
-    201,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BOOL,
-    offsetof(Sfmedir__V1__SeriesEntry, n_clause_drafts),
-    offsetof(Sfmedir__V1__SeriesEntry, clause_drafts),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "study",
     240,
     PROTOBUF_C_LABEL_NONE,
@@ -1210,7 +1198,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
   0,   /* field[0] = central */
-  13,   /* field[13] = clause_drafts */
   9,   /* field[9] = clause_verdicts */
   6,   /* field[6] = clauses */
   5,   /* field[5] = collections */
@@ -1222,7 +1209,7 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   12,   /* field[12] = reports */
   7,   /* field[7] = searched_literally */
   3,   /* field[3] = slices */
-  14,   /* field[14] = study */
+  13,   /* field[13] = study */
 };
 static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[5 + 1] =
 {
@@ -1230,8 +1217,8 @@ static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[5 + 1] =
   { 45, 9 },
   { 100, 10 },
   { 200, 12 },
-  { 240, 14 },
-  { 0, 15 }
+  { 240, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -1241,14 +1228,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  15,
+  14,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
   5,  sfmedir__v1__series_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__joined_report__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__joined_report__field_descriptors[3] =
 {
   {
     "edition",
@@ -1286,29 +1273,16 @@ static const ProtobufCFieldDescriptor sfmedir__v1__joined_report__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "is_of_patient",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__JoinedReport, is_of_patient),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__joined_report__field_indices_by_name[] = {
   0,   /* field[0] = edition */
-  3,   /* field[3] = is_of_patient */
   2,   /* field[2] = size */
   1,   /* field[1] = start */
 };
 static const ProtobufCIntRange sfmedir__v1__joined_report__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__joined_report__descriptor =
 {
@@ -1318,7 +1292,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__joined_report__descriptor =
   "Sfmedir__V1__JoinedReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__JoinedReport),
-  4,
+  3,
   sfmedir__v1__joined_report__field_descriptors,
   sfmedir__v1__joined_report__field_indices_by_name,
   1,  sfmedir__v1__joined_report__number_ranges,

@@ -19,6 +19,24 @@ void   sfmedir__v1__dropped_count__init
   static const Sfmedir__V1__DroppedCount init_value = SFMEDIR__V1__DROPPED_COUNT__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__spooled_message__init
+                     (Sfmedir__V1__SpooledMessage         *message)
+{
+  static const Sfmedir__V1__SpooledMessage init_value = SFMEDIR__V1__SPOOLED_MESSAGE__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__unused_messages__init
+                     (Sfmedir__V1__UnusedMessages         *message)
+{
+  static const Sfmedir__V1__UnusedMessages init_value = SFMEDIR__V1__UNUSED_MESSAGES__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__message_status__init
+                     (Sfmedir__V1__MessageStatus         *message)
+{
+  static const Sfmedir__V1__MessageStatus init_value = SFMEDIR__V1__MESSAGE_STATUS__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__gateway_status_reply__init
                      (Sfmedir__V1__GatewayStatusReply         *message)
 {
@@ -207,7 +225,329 @@ const ProtobufCMessageDescriptor sfmedir__v1__dropped_count__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dropped_count__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[20] =
+static const ProtobufCFieldDescriptor sfmedir__v1__spooled_message__field_descriptors[5] =
+{
+  {
+    "number",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledMessage, number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sender",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledMessage, sender),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "message_type",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledMessage, message_type),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "control_id",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledMessage, control_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reason",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SpooledMessage, reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__spooled_message__field_indices_by_name[] = {
+  3,   /* field[3] = control_id */
+  2,   /* field[2] = message_type */
+  0,   /* field[0] = number */
+  4,   /* field[4] = reason */
+  1,   /* field[1] = sender */
+};
+static const ProtobufCIntRange sfmedir__v1__spooled_message__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__spooled_message__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SpooledMessage",
+  "SpooledMessage",
+  "Sfmedir__V1__SpooledMessage",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SpooledMessage),
+  5,
+  sfmedir__v1__spooled_message__field_descriptors,
+  sfmedir__v1__spooled_message__field_indices_by_name,
+  1,  sfmedir__v1__spooled_message__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__spooled_message__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__unused_messages__field_descriptors[2] =
+{
+  {
+    "message_type",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnusedMessages, message_type),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "messages",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnusedMessages, messages),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__unused_messages__field_indices_by_name[] = {
+  0,   /* field[0] = message_type */
+  1,   /* field[1] = messages */
+};
+static const ProtobufCIntRange sfmedir__v1__unused_messages__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__unused_messages__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.UnusedMessages",
+  "UnusedMessages",
+  "Sfmedir__V1__UnusedMessages",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__UnusedMessages),
+  2,
+  sfmedir__v1__unused_messages__field_descriptors,
+  sfmedir__v1__unused_messages__field_indices_by_name,
+  1,  sfmedir__v1__unused_messages__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__unused_messages__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__message_status__field_descriptors[12] =
+{
+  {
+    "is_on",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, is_on),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "connections",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, connections),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rejected_connections",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, rejected_connections),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waiting_count",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, waiting_count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "oldest_waiting_seconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, oldest_waiting_seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "refused_count",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, refused_count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waiting",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__MessageStatus, n_waiting),
+    offsetof(Sfmedir__V1__MessageStatus, waiting),
+    &sfmedir__v1__spooled_message__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "refused",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__MessageStatus, n_refused),
+    offsetof(Sfmedir__V1__MessageStatus, refused),
+    &sfmedir__v1__spooled_message__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "received",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, received),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "applied",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, applied),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "turned_away",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MessageStatus, turned_away),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unused",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__MessageStatus, n_unused),
+    offsetof(Sfmedir__V1__MessageStatus, unused),
+    &sfmedir__v1__unused_messages__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__message_status__field_indices_by_name[] = {
+  9,   /* field[9] = applied */
+  1,   /* field[1] = connections */
+  0,   /* field[0] = is_on */
+  4,   /* field[4] = oldest_waiting_seconds */
+  8,   /* field[8] = received */
+  7,   /* field[7] = refused */
+  5,   /* field[5] = refused_count */
+  2,   /* field[2] = rejected_connections */
+  10,   /* field[10] = turned_away */
+  11,   /* field[11] = unused */
+  6,   /* field[6] = waiting */
+  3,   /* field[3] = waiting_count */
+};
+static const ProtobufCIntRange sfmedir__v1__message_status__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 12 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__message_status__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MessageStatus",
+  "MessageStatus",
+  "Sfmedir__V1__MessageStatus",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MessageStatus),
+  12,
+  sfmedir__v1__message_status__field_descriptors,
+  sfmedir__v1__message_status__field_indices_by_name,
+  1,  sfmedir__v1__message_status__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__message_status__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[21] =
 {
   {
     "node",
@@ -438,6 +778,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "messages",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GatewayStatusReply, messages),
+    &sfmedir__v1__message_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "mirrors",
     55,
     PROTOBUF_C_LABEL_REPEATED,
@@ -456,7 +808,8 @@ static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[]
   18,   /* field[18] = dropped */
   17,   /* field[17] = dropped_counts */
   16,   /* field[16] = dropped_objects */
-  19,   /* field[19] = mirrors */
+  19,   /* field[19] = messages */
+  20,   /* field[20] = mirrors */
   0,   /* field[0] = node */
   5,   /* field[5] = oldest_waiting_seconds */
   14,   /* field[14] = problems */
@@ -475,8 +828,8 @@ static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[]
 static const ProtobufCIntRange sfmedir__v1__gateway_status_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 55, 19 },
-  { 0, 20 }
+  { 55, 20 },
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
 {
@@ -486,7 +839,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
   "Sfmedir__V1__GatewayStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GatewayStatusReply),
-  20,
+  21,
   sfmedir__v1__gateway_status_reply__field_descriptors,
   sfmedir__v1__gateway_status_reply__field_indices_by_name,
   2,  sfmedir__v1__gateway_status_reply__number_ranges,
@@ -531,7 +884,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__refused_selection__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__refused_selection__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__refused_count__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__refused_count__field_descriptors[2] =
 {
   {
     "objects",
@@ -545,14 +898,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__refused_count__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "messages",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RefusedCount, messages),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__refused_count__field_indices_by_name[] = {
+  1,   /* field[1] = messages */
   0,   /* field[0] = objects */
 };
 static const ProtobufCIntRange sfmedir__v1__refused_count__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__refused_count__descriptor =
 {
@@ -562,7 +928,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__refused_count__descriptor =
   "Sfmedir__V1__RefusedCount",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RefusedCount),
-  1,
+  2,
   sfmedir__v1__refused_count__field_descriptors,
   sfmedir__v1__refused_count__field_indices_by_name,
   1,  sfmedir__v1__refused_count__number_ranges,

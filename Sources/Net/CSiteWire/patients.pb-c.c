@@ -777,7 +777,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__announcement_log__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__announcement_log__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__waiting_announcement__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__waiting_announcement__field_descriptors[2] =
 {
   {
     "announcement",
@@ -792,32 +792,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__waiting_announcement__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "received_at_milliseconds",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__WaitingAnnouncement, received_at_milliseconds),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "position",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__WaitingAnnouncement, position),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "values_at_milliseconds",
-    4,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
@@ -830,14 +806,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__waiting_announcement__field_d
 };
 static const unsigned sfmedir__v1__waiting_announcement__field_indices_by_name[] = {
   0,   /* field[0] = announcement */
-  2,   /* field[2] = position */
-  1,   /* field[1] = received_at_milliseconds */
-  3,   /* field[3] = values_at_milliseconds */
+  1,   /* field[1] = values_at_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__waiting_announcement__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__waiting_announcement__descriptor =
 {
@@ -847,7 +821,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__waiting_announcement__descriptor =
   "Sfmedir__V1__WaitingAnnouncement",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WaitingAnnouncement),
-  4,
+  2,
   sfmedir__v1__waiting_announcement__field_descriptors,
   sfmedir__v1__waiting_announcement__field_indices_by_name,
   1,  sfmedir__v1__waiting_announcement__number_ranges,

@@ -1010,7 +1010,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__sealed_row__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__sealed_row__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptors[10] =
 {
   {
     "person",
@@ -1120,9 +1120,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__row_content__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "inherited_labels",
+    230,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RowContent, inherited_labels),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__row_content__field_indices_by_name[] = {
   2,   /* field[2] = action */
+  9,   /* field[9] = inherited_labels */
   3,   /* field[3] = labels */
   6,   /* field[6] = names_patient */
   4,   /* field[4] = patient */
@@ -1132,11 +1145,12 @@ static const unsigned sfmedir__v1__row_content__field_indices_by_name[] = {
   5,   /* field[5] = value */
   1,   /* field[1] = written_at_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__row_content__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__row_content__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 20, 8 },
-  { 0, 9 }
+  { 230, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor =
 {
@@ -1146,10 +1160,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__row_content__descriptor =
   "Sfmedir__V1__RowContent",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RowContent),
-  9,
+  10,
   sfmedir__v1__row_content__field_descriptors,
   sfmedir__v1__row_content__field_indices_by_name,
-  2,  sfmedir__v1__row_content__number_ranges,
+  3,  sfmedir__v1__row_content__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__row_content__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

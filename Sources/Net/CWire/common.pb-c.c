@@ -1464,7 +1464,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_bucket__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__unsafe_files__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__unsafe_files__field_descriptors[4] =
 {
   {
     "waiting",
@@ -1490,15 +1490,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__unsafe_files__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "waiting_messages",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnsafeFiles, waiting_messages),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "refused_messages",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnsafeFiles, refused_messages),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__unsafe_files__field_indices_by_name[] = {
   1,   /* field[1] = refused */
+  3,   /* field[3] = refused_messages */
   0,   /* field[0] = waiting */
+  2,   /* field[2] = waiting_messages */
 };
 static const ProtobufCIntRange sfmedir__v1__unsafe_files__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__unsafe_files__descriptor =
 {
@@ -1508,7 +1534,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__unsafe_files__descriptor =
   "Sfmedir__V1__UnsafeFiles",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__UnsafeFiles),
-  2,
+  4,
   sfmedir__v1__unsafe_files__field_descriptors,
   sfmedir__v1__unsafe_files__field_indices_by_name,
   1,  sfmedir__v1__unsafe_files__number_ranges,

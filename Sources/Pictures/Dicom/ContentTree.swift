@@ -46,7 +46,8 @@ struct ContentTree {
     else { return }
     let heading = SectionRole(code: item.nameCode) ?? SectionRole(heading: item.name)
     let children = item.items(.content)
-    var role = outer == .history || outer == .impression && heading == .findings ? outer : heading ?? outer
+    var role =
+      outer == .history || outer == .impression && heading == .findings ? outer : heading ?? outer
     if relationship == "HAS ACQ CONTEXT" { role = .technique }
     if children.contains(where: Self.placesInHistory) { role = .history }
     var before: [String] = []

@@ -35,7 +35,9 @@ public struct PDFText: Sendable, Equatable {
       let all = PDFPiece.phrases(of: words)
       let hasGarbled = all.contains { Self.isGarbled($0.text, besideGarbled: false) }
       let legible = all.filter { !Self.isGarbled($0.text, besideGarbled: hasGarbled) }
-      if hasGarbled || legible.contains(where: { $0.text.unicodeScalars.contains(where: Self.isLost) }) {
+      if hasGarbled
+        || legible.contains(where: { $0.text.unicodeScalars.contains(where: Self.isLost) })
+      {
         isPartial = true
       }
       lines += PDFLayout(legible).lines()
@@ -62,7 +64,8 @@ public struct PDFText: Sendable, Equatable {
     let shifted = text.utf8.count { "DHLRX".utf8.contains($0) }
     let vowels = text.utf8.count { "AEIOU".utf8.contains($0) }
     let letters = text.utf8.count { (0x41...0x5D).contains($0) }
-    return letters >= (besideGarbled ? 2 : 20) && shifted > 2 * vowels && 10 * shifted >= 3 * letters
+    return letters >= (besideGarbled ? 2 : 20) && shifted > 2 * vowels
+      && 10 * shifted >= 3 * letters
   }
 }
 
@@ -70,7 +73,8 @@ public struct PDFText: Sendable, Equatable {
 private enum DraftMarks {
   private static let marks: Set<String> = [
     "draft", "preliminary", "prelim", "provisional", "unverified", "unsigned", "unapproved",
-    "entwurf", "vorläufig", "vorläufiger", "vorbefundung", "befundentwurf", "unvidiert", "brouillon",
+    "entwurf", "vorläufig", "vorläufiger", "vorbefundung", "befundentwurf", "unvidiert",
+    "brouillon",
     "provisoire", "préliminaire", "borrador", "preliminar",
   ]
   /// The words that call a document final, and a draft if they are denied.

@@ -144,7 +144,8 @@ public struct Reading: Sendable {
     isDamaged = reply.isDamaged
     if !reply.documentText.isEmpty || reply.isDocumentPartial || reply.isDocumentDraft {
       document = PDFText(
-        text: reply.documentText, isPartial: reply.isDocumentPartial, isDraft: reply.isDocumentDraft)
+        text: reply.documentText, isPartial: reply.isDocumentPartial, isDraft: reply.isDocumentDraft
+      )
     }
     if request.choice == .document { return }
     try require(failure != nil || !pictures.isEmpty)

@@ -52,7 +52,8 @@ package struct GatewaySettings: Sendable {
     guard purpose == nil || !pacsPeers.isEmpty else {
       throw file.invalid("purpose", "needs a [[pacs]] that takes the answers")
     }
-    guard tls?.listen != nil || (pacsPeers.map(\.caller) + senders).allSatisfy({ $0.tlsName == nil })
+    guard
+      tls?.listen != nil || (pacsPeers.map(\.caller) + senders).allSatisfy({ $0.tlsName == nil })
     else { throw file.invalid("tls", "is missing or has no listen, but a peer has a tls_name") }
     try checkHL7(file)
   }

@@ -16,14 +16,16 @@ import Testing
     var item = DataSet([.relationship: relationship])
     item.set(.conceptName, items: [DataSet([.codeValue: name.value, .codeMeaning: name.meaning])])
     if let code {
-      item.set(.conceptCode, items: [DataSet([.codeValue: code.value, .codeMeaning: code.meaning])])
+      item.set(
+        .conceptCode, items: [DataSet([.codeValue: code.value, .codeMeaning: code.meaning])])
     }
     if let text { item.set(.textValue, text) }
     if !children.isEmpty { item.set(.content, items: children) }
     return item
   }
 
-  private func report(_ items: [DataSet], _ values: [DicomTag: String] = [:]) throws -> ReportRecord {
+  private func report(_ items: [DataSet], _ values: [DicomTag: String] = [:]) throws -> ReportRecord
+  {
     var set = DataSet([.classUID: DicomUID.storage + "88.22"])
     for (tag, value) in values { set.set(tag, value) }
     set.set(.content, items: items)

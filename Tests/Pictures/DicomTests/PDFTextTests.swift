@@ -26,7 +26,8 @@ import Testing
       ["Pneumothorax", "Pleural effusion", "", "Cardiomegaly"],
       ["absent", "small on the", "left", "absent"])
     #expect(
-      table.text == "Pneumothorax: absent\nPleural effusion: small on the left\nCardiomegaly: absent")
+      table.text
+        == "Pneumothorax: absent\nPleural effusion: small on the left\nCardiomegaly: absent")
     #expect(!table.isPartial && !table.isDraft)
   }
 

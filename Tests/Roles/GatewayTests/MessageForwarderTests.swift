@@ -26,7 +26,9 @@ import Testing
   @Test func messagesKeepTheirOrderAcrossAnOutageAndAPowerFailure() async throws {
     try await Hospital.run(Hospital.hl7()) { hospital in
       hospital.change { $0.siteError = outage }
-      try await hospital.send(messages: [Sample.result("1", of: "P1"), Sample.update("2", of: "P1")])
+      try await hospital.send(messages: [
+        Sample.result("1", of: "P1"), Sample.update("2", of: "P1"),
+      ])
       try await hospital.restart(Hospital.hl7())
       // The earlier messages are locked, and this one must not overtake them.
       try await hospital.send(messages: [Sample.result("3", of: "P1")])
@@ -93,7 +95,9 @@ import Testing
   @Test func aChangeOfThePatientRetriesThatPatientsRefusedMessages() async throws {
     try await Hospital.run(Hospital.hl7()) { hospital in
       hospital.change { $0.failures = ["1": refusal, "2": refusal] }
-      try await hospital.send(messages: [Sample.result("1", of: "P1"), Sample.result("2", of: "P2")])
+      try await hospital.send(messages: [
+        Sample.result("1", of: "P1"), Sample.result("2", of: "P2"),
+      ])
       #expect(await applied(at: hospital) == [])
       hospital.change { $0.failures = [:] }
       try await hospital.send(messages: [Sample.merge("3", "P1", into: "P3")])

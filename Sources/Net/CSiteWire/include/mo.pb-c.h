@@ -62,6 +62,9 @@ typedef struct Sfmedir__V1__LabelRequest Sfmedir__V1__LabelRequest;
 typedef struct Sfmedir__V1__ImportTicket Sfmedir__V1__ImportTicket;
 typedef struct Sfmedir__V1__OpenImport Sfmedir__V1__OpenImport;
 typedef struct Sfmedir__V1__ImportLease Sfmedir__V1__ImportLease;
+typedef struct Sfmedir__V1__ChangeTally Sfmedir__V1__ChangeTally;
+typedef struct Sfmedir__V1__ChangeAccount Sfmedir__V1__ChangeAccount;
+typedef struct Sfmedir__V1__ChangeLedger Sfmedir__V1__ChangeLedger;
 typedef struct Sfmedir__V1__AbandonedImport Sfmedir__V1__AbandonedImport;
 typedef struct Sfmedir__V1__CaseClaim Sfmedir__V1__CaseClaim;
 typedef struct Sfmedir__V1__TargetOutcome Sfmedir__V1__TargetOutcome;
@@ -1415,6 +1418,89 @@ struct  Sfmedir__V1__ImportLease
     , NULL, 0 }
 
 
+/*
+ * What a caller has done to reports and patients on one day.
+ */
+struct  Sfmedir__V1__ChangeTally
+{
+  ProtobufCMessage base;
+  /*
+   * The messages and new objects that have lost nothing.
+   */
+  uint64_t routine;
+  /*
+   * The studies that have lost a final report or a diagnosis.
+   */
+  uint64_t reports;
+  /*
+   * Those of `reports` that have lost only what the caller sent that day.
+   */
+  uint64_t own_reports;
+  /*
+   * The patients who were merged, or have lost a study to another one.
+   */
+  uint64_t merges;
+  /*
+   * The patients who got other values, or corrected files.
+   */
+  uint64_t renames;
+};
+#define SFMEDIR__V1__CHANGE_TALLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_tally__descriptor) \
+    , 0, 0, 0, 0, 0 }
+
+
+/*
+ * The recent changes of one caller (docs/runbooks/audit-alarm.md#reports-and-patients).
+ */
+struct  Sfmedir__V1__ChangeAccount
+{
+  ProtobufCMessage base;
+  /*
+   * An HL7 sender; "*" for all of them; empty for the member's own calls.
+   */
+  char *sender;
+  /*
+   * The day of `today`, counted from 1970 in UTC.
+   */
+  uint64_t day;
+  Sfmedir__V1__ChangeTally *today;
+  /*
+   * Whether `today` has raised an alarm.
+   */
+  protobuf_c_boolean is_excessive;
+  /*
+   * The days with changes since `usual` was last computed.
+   */
+  size_t n_days;
+  Sfmedir__V1__ChangeTally **days;
+  /*
+   * A usual busy day. Absent if the caller has no history.
+   */
+  Sfmedir__V1__ChangeTally *usual;
+};
+#define SFMEDIR__V1__CHANGE_ACCOUNT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_account__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, NULL, 0, 0,NULL, NULL }
+
+
+/*
+ * The value of a typed row: the accounts of a member and of its HL7 senders.
+ */
+struct  Sfmedir__V1__ChangeLedger
+{
+  ProtobufCMessage base;
+  /*
+   * The account that has changed last is the last one.
+   */
+  size_t n_accounts;
+  Sfmedir__V1__ChangeAccount **accounts;
+};
+#define SFMEDIR__V1__CHANGE_LEDGER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_ledger__descriptor) \
+    , 0,NULL }
+
+
 struct  Sfmedir__V1__AbandonedImport
 {
   ProtobufCMessage base;
@@ -2380,7 +2466,11 @@ typedef enum {
   SFMEDIR__V1__CARRIED__VALUE_DATASET_CASE = 6,
   SFMEDIR__V1__CARRIED__VALUE_REMOVED_FILE = 7,
   SFMEDIR__V1__CARRIED__VALUE_KEPT_STATEMENTS = 135,
-  SFMEDIR__V1__CARRIED__VALUE_FORMER_ALIAS = 136
+  SFMEDIR__V1__CARRIED__VALUE_FORMER_ALIAS = 136,
+  SFMEDIR__V1__CARRIED__VALUE_ANNOUNCED_VALUES = 220,
+  SFMEDIR__V1__CARRIED__VALUE_ANNOUNCED_MERGE = 221,
+  SFMEDIR__V1__CARRIED__VALUE_ANNOUNCEMENT_TIMES = 222,
+  SFMEDIR__V1__CARRIED__VALUE_WAITING_MERGE = 223
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__CARRIED__VALUE__CASE)
 } Sfmedir__V1__Carried__ValueCase;
 
@@ -2398,6 +2488,7 @@ struct  Sfmedir__V1__Carried
   ProtobufCBinaryData *subjects;
   Sfmedir__V1__Carried__ValueCase value_case;
   union {
+    Sfmedir__V1__AnnouncementLog *announcement_times;
     Sfmedir__V1__CarriedCase *dataset_case;
     Sfmedir__V1__CarriedCopy *removed_file;
     Sfmedir__V1__CarriedDecision *decision;
@@ -2406,6 +2497,9 @@ struct  Sfmedir__V1__Carried
     Sfmedir__V1__Dataset *dataset;
     Sfmedir__V1__KeptStatements *kept_statements;
     Sfmedir__V1__PatientAlias *former_alias;
+    Sfmedir__V1__PatientDoubt *announced_merge;
+    Sfmedir__V1__PatientRecord *announced_values;
+    Sfmedir__V1__WaitingAnnouncement *waiting_merge;
   };
 };
 #define SFMEDIR__V1__CARRIED__INIT \
@@ -3139,6 +3233,15 @@ void   sfmedir__v1__open_import__init
 /* Sfmedir__V1__ImportLease methods */
 void   sfmedir__v1__import_lease__init
                      (Sfmedir__V1__ImportLease         *message);
+/* Sfmedir__V1__ChangeTally methods */
+void   sfmedir__v1__change_tally__init
+                     (Sfmedir__V1__ChangeTally         *message);
+/* Sfmedir__V1__ChangeAccount methods */
+void   sfmedir__v1__change_account__init
+                     (Sfmedir__V1__ChangeAccount         *message);
+/* Sfmedir__V1__ChangeLedger methods */
+void   sfmedir__v1__change_ledger__init
+                     (Sfmedir__V1__ChangeLedger         *message);
 /* Sfmedir__V1__AbandonedImport methods */
 void   sfmedir__v1__abandoned_import__init
                      (Sfmedir__V1__AbandonedImport         *message);
@@ -3356,6 +3459,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__import_ticket__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__open_import__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__import_lease__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_tally__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_account__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_ledger__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__abandoned_import__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_claim__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor;

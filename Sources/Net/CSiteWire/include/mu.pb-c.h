@@ -459,15 +459,10 @@ struct  Sfmedir__V1__SeriesEntry
    */
   size_t n_reports;
   Sfmedir__V1__JoinedReport **reports;
-  /*
-   * For each of `clauses`: whether only a draft has it.
-   */
-  size_t n_clause_drafts;
-  protobuf_c_boolean *clause_drafts;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, NULL, NULL, NULL, 0,NULL, 0,NULL }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, NULL, NULL, NULL, 0,NULL }
 
 
 /*
@@ -477,7 +472,7 @@ struct  Sfmedir__V1__JoinedReport
 {
   ProtobufCMessage base;
   /*
-   * Its edition, with the sections that its headings show too.
+   * Without `replaces`. Absent if the report has none.
    */
   Sfmedir__V1__ReportEdition *edition;
   /*
@@ -488,14 +483,10 @@ struct  Sfmedir__V1__JoinedReport
    * The size of its text there, in bytes.
    */
   uint32_t size;
-  /*
-   * Whether it is a label of the patient, and not of this study.
-   */
-  protobuf_c_boolean is_of_patient;
 };
 #define SFMEDIR__V1__JOINED_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__joined_report__descriptor) \
-    , NULL, 0, 0, 0 }
+    , NULL, 0, 0 }
 
 
 /*

@@ -13,6 +13,9 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Sfmedir__V1__SpooledObject Sfmedir__V1__SpooledObject;
 typedef struct Sfmedir__V1__DroppedCount Sfmedir__V1__DroppedCount;
+typedef struct Sfmedir__V1__SpooledMessage Sfmedir__V1__SpooledMessage;
+typedef struct Sfmedir__V1__UnusedMessages Sfmedir__V1__UnusedMessages;
+typedef struct Sfmedir__V1__MessageStatus Sfmedir__V1__MessageStatus;
 typedef struct Sfmedir__V1__GatewayStatusReply Sfmedir__V1__GatewayStatusReply;
 typedef struct Sfmedir__V1__RefusedSelection Sfmedir__V1__RefusedSelection;
 typedef struct Sfmedir__V1__RefusedCount Sfmedir__V1__RefusedCount;
@@ -89,6 +92,109 @@ struct  Sfmedir__V1__DroppedCount
 #define SFMEDIR__V1__DROPPED_COUNT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dropped_count__descriptor) \
     , (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * An HL7 message in the spool. It has nothing about its patient.
+ */
+struct  Sfmedir__V1__SpooledMessage
+{
+  ProtobufCMessage base;
+  /*
+   * The message's number in the spool, which is about its arrival in milliseconds since 1970.
+   */
+  uint64_t number;
+  /*
+   * The sender's name in the gateway's configuration.
+   */
+  char *sender;
+  /*
+   * Such as "ORU^R01". Empty if the message cannot be read.
+   */
+  char *message_type;
+  /*
+   * MSH-10, by which the sender finds the message.
+   */
+  char *control_id;
+  /*
+   * Why the message is refused, or why the last attempt to apply it has failed.
+   */
+  char *reason;
+};
+#define SFMEDIR__V1__SPOOLED_MESSAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__spooled_message__descriptor) \
+    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * The number of acknowledged HL7 messages of one type that the archive does not use.
+ */
+struct  Sfmedir__V1__UnusedMessages
+{
+  ProtobufCMessage base;
+  char *message_type;
+  uint64_t messages;
+};
+#define SFMEDIR__V1__UNUSED_MESSAGES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__unused_messages__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * The state of a gateway's HL7 port, and of the messages in its spool.
+ */
+struct  Sfmedir__V1__MessageStatus
+{
+  ProtobufCMessage base;
+  /*
+   * Whether the gateway listens for HL7.
+   */
+  protobuf_c_boolean is_on;
+  uint32_t connections;
+  /*
+   * The number of connections of unknown senders since the start of the daemon.
+   */
+  uint64_t rejected_connections;
+  /*
+   * The number of messages that are acknowledged, and not yet applied.
+   */
+  uint64_t waiting_count;
+  uint64_t oldest_waiting_seconds;
+  /*
+   * The number of messages that cannot be applied. A person must act.
+   */
+  uint64_t refused_count;
+  /*
+   * The oldest 100 of the waiting messages.
+   */
+  size_t n_waiting;
+  Sfmedir__V1__SpooledMessage **waiting;
+  /*
+   * The oldest 100 of the refused messages.
+   */
+  size_t n_refused;
+  Sfmedir__V1__SpooledMessage **refused;
+  /*
+   * The number of messages that were spooled since the start of the daemon.
+   */
+  uint64_t received;
+  /*
+   * The number of messages that the owner has taken since then.
+   */
+  uint64_t applied;
+  /*
+   * The number of messages that were not accepted since then.
+   */
+  uint64_t turned_away;
+  /*
+   * The other messages since then, by type.
+   */
+  size_t n_unused;
+  Sfmedir__V1__UnusedMessages **unused;
+};
+#define SFMEDIR__V1__MESSAGE_STATUS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__message_status__descriptor) \
+    , 0, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0, 0,NULL }
 
 
 /*
@@ -177,23 +283,24 @@ struct  Sfmedir__V1__GatewayStatusReply
    */
   size_t n_dropped;
   Sfmedir__V1__SpooledObject **dropped;
+  Sfmedir__V1__MessageStatus *messages;
   size_t n_mirrors;
   Sfmedir__V1__MirrorStatus **mirrors;
 };
 #define SFMEDIR__V1__GATEWAY_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__gateway_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, NULL, 0,NULL }
 
 
 /*
- * A selection of objects in the spool.
+ * A selection of objects and HL7 messages in the spool.
  */
 struct  Sfmedir__V1__RefusedSelection
 {
   ProtobufCMessage base;
   /*
-   * The objects' numbers (SpooledObject.number). Empty: all refused objects. DiscardRefused also
-   * takes the numbers of waiting objects.
+   * Their numbers in the spool. Empty: all refused ones. DiscardRefused also takes the numbers of
+   * waiting ones.
    */
   size_t n_numbers;
   uint64_t *numbers;
@@ -204,16 +311,17 @@ struct  Sfmedir__V1__RefusedSelection
 
 
 /*
- * The number of spooled objects that a call has retried or discarded.
+ * The number of spooled objects and HL7 messages that a call has retried or discarded.
  */
 struct  Sfmedir__V1__RefusedCount
 {
   ProtobufCMessage base;
   uint64_t objects;
+  uint64_t messages;
 };
 #define SFMEDIR__V1__REFUSED_COUNT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__refused_count__descriptor) \
-    , 0 }
+    , 0, 0 }
 
 
 /*
@@ -471,6 +579,15 @@ void   sfmedir__v1__spooled_object__init
 /* Sfmedir__V1__DroppedCount methods */
 void   sfmedir__v1__dropped_count__init
                      (Sfmedir__V1__DroppedCount         *message);
+/* Sfmedir__V1__SpooledMessage methods */
+void   sfmedir__v1__spooled_message__init
+                     (Sfmedir__V1__SpooledMessage         *message);
+/* Sfmedir__V1__UnusedMessages methods */
+void   sfmedir__v1__unused_messages__init
+                     (Sfmedir__V1__UnusedMessages         *message);
+/* Sfmedir__V1__MessageStatus methods */
+void   sfmedir__v1__message_status__init
+                     (Sfmedir__V1__MessageStatus         *message);
 /* Sfmedir__V1__GatewayStatusReply methods */
 void   sfmedir__v1__gateway_status_reply__init
                      (Sfmedir__V1__GatewayStatusReply         *message);
@@ -506,6 +623,9 @@ void   sfmedir__v1__send_instance_reply__init
 extern const ProtobufCEnumDescriptor    sfmedir__v1__comparison_kind__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_object__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dropped_count__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_message__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__unused_messages__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__message_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__refused_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__refused_count__descriptor;

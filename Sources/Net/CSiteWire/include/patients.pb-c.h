@@ -381,17 +381,12 @@ struct  Sfmedir__V1__AnnouncementLog
 
 
 /*
- * The value of the typed row of a merge or a change of id whose patients have no pictures yet.
+ * A merge or a change of id whose patients have no pictures yet.
  */
 struct  Sfmedir__V1__WaitingAnnouncement
 {
   ProtobufCMessage base;
   Sfmedir__V1__PatientAnnouncement *announcement;
-  uint64_t received_at_milliseconds;
-  /*
-   * The place in its request, which orders announcements of one time.
-   */
-  uint32_t position;
   /*
    * The time of the announcement that has stated the values.
    */
@@ -399,7 +394,7 @@ struct  Sfmedir__V1__WaitingAnnouncement
 };
 #define SFMEDIR__V1__WAITING_ANNOUNCEMENT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__waiting_announcement__descriptor) \
-    , NULL, 0, 0, 0 }
+    , NULL, 0 }
 
 
 /*

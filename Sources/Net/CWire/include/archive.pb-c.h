@@ -525,10 +525,15 @@ struct  Sfmedir__V1__RowContent
    * one word, unless `names_patient` is set.
    */
   Sfmedir__V1__SharedDiagnoses *shared_diagnoses;
+  /*
+   * In a row of labels: a bit for each label without a fixed meaning that somebody else than
+   * `person` has set, the lowest for the first of all labels. Only alarms use it.
+   */
+  uint64_t inherited_labels;
 };
 #define SFMEDIR__V1__ROW_CONTENT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__row_content__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, {0,NULL}, NULL }
+    , (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, {0,NULL}, NULL, 0 }
 
 
 /*
@@ -641,7 +646,7 @@ struct  Sfmedir__V1__ChangeEffects
   uint64_t series;
   /*
    * The number of files that the changes affect. A file that is added to a stored series counts as
-   * one, and so does a new label.
+   * one.
    */
   uint64_t files;
   /*

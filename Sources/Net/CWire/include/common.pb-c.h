@@ -643,10 +643,18 @@ struct  Sfmedir__V1__UnsafeFiles
    * The number of files that the archive has refused. A person must act.
    */
   uint64_t refused;
+  /*
+   * The number of HL7 messages that are not applied yet.
+   */
+  uint64_t waiting_messages;
+  /*
+   * The number of HL7 messages that cannot be applied.
+   */
+  uint64_t refused_messages;
 };
 #define SFMEDIR__V1__UNSAFE_FILES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__unsafe_files__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0, 0 }
 
 
 /*

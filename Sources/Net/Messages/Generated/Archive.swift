@@ -369,13 +369,14 @@ public struct RowContent: WireMessage, Equatable {
   public var namesPatient: Bool = false
   public var sharedValue: [UInt8] = []
   public var sharedDiagnoses: SharedDiagnoses?
+  public var inheritedLabels: UInt64 = 0
 
   public init() {}
   public init(
     person: String = "", writtenAtMilliseconds: UInt64 = 0,
     action: RowAction = RowAction(rawValue: 0), labels: [Label] = [], patient: String = "",
     value: [UInt8] = [], namesPatient: Bool = false, sharedValue: [UInt8] = [],
-    sharedDiagnoses: SharedDiagnoses? = nil
+    sharedDiagnoses: SharedDiagnoses? = nil, inheritedLabels: UInt64 = 0
   ) {
     self.person = person
     self.writtenAtMilliseconds = writtenAtMilliseconds
@@ -386,6 +387,7 @@ public struct RowContent: WireMessage, Equatable {
     self.namesPatient = namesPatient
     self.sharedValue = sharedValue
     self.sharedDiagnoses = sharedDiagnoses
+    self.inheritedLabels = inheritedLabels
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RowContent>) { sfmedir__v1__row_content__init(c) }
@@ -399,6 +401,7 @@ public struct RowContent: WireMessage, Equatable {
     try a.copy(&namesPatient, &c.names_patient)
     try a.copy(&sharedValue, &c.shared_value)
     try a.copy(&sharedDiagnoses, &c.shared_diagnoses)
+    try a.copy(&inheritedLabels, &c.inherited_labels)
   }
 }
 

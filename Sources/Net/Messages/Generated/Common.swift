@@ -462,19 +462,26 @@ public struct SlaveBucket: WireMessage, Equatable {
 public struct UnsafeFiles: WireMessage, Equatable {
   public var waiting: UInt64 = 0
   public var refused: UInt64 = 0
+  public var waitingMessages: UInt64 = 0
+  public var refusedMessages: UInt64 = 0
 
   public init() {}
   public init(
-    waiting: UInt64 = 0, refused: UInt64 = 0
+    waiting: UInt64 = 0, refused: UInt64 = 0, waitingMessages: UInt64 = 0,
+    refusedMessages: UInt64 = 0
   ) {
     self.waiting = waiting
     self.refused = refused
+    self.waitingMessages = waitingMessages
+    self.refusedMessages = refusedMessages
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__UnsafeFiles>) { sfmedir__v1__unsafe_files__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__UnsafeFiles, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&waiting, &c.waiting)
     try a.copy(&refused, &c.refused)
+    try a.copy(&waitingMessages, &c.waiting_messages)
+    try a.copy(&refusedMessages, &c.refused_messages)
   }
 }
 

@@ -1295,6 +1295,83 @@ public struct ImportLease: WireMessage, Equatable {
   }
 }
 
+public struct ChangeTally: WireMessage, Equatable {
+  public var routine: UInt64 = 0
+  public var reports: UInt64 = 0
+  public var ownReports: UInt64 = 0
+  public var merges: UInt64 = 0
+  public var renames: UInt64 = 0
+
+  public init() {}
+  public init(
+    routine: UInt64 = 0, reports: UInt64 = 0, ownReports: UInt64 = 0, merges: UInt64 = 0,
+    renames: UInt64 = 0
+  ) {
+    self.routine = routine
+    self.reports = reports
+    self.ownReports = ownReports
+    self.merges = merges
+    self.renames = renames
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeTally>) { sfmedir__v1__change_tally__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangeTally, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&routine, &c.routine)
+    try a.copy(&reports, &c.reports)
+    try a.copy(&ownReports, &c.own_reports)
+    try a.copy(&merges, &c.merges)
+    try a.copy(&renames, &c.renames)
+  }
+}
+
+public struct ChangeAccount: WireMessage, Equatable {
+  public var sender: String = ""
+  public var day: UInt64 = 0
+  public var today: ChangeTally?
+  public var isExcessive: Bool = false
+  public var days: [ChangeTally] = []
+  public var usual: ChangeTally?
+
+  public init() {}
+  public init(
+    sender: String = "", day: UInt64 = 0, today: ChangeTally? = nil, isExcessive: Bool = false,
+    days: [ChangeTally] = [], usual: ChangeTally? = nil
+  ) {
+    self.sender = sender
+    self.day = day
+    self.today = today
+    self.isExcessive = isExcessive
+    self.days = days
+    self.usual = usual
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeAccount>) { sfmedir__v1__change_account__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangeAccount, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sender, &c.sender)
+    try a.copy(&day, &c.day)
+    try a.copy(&today, &c.today)
+    try a.copy(&isExcessive, &c.is_excessive)
+    try a.copy(&days, &c.days, &c.n_days)
+    try a.copy(&usual, &c.usual)
+  }
+}
+
+public struct ChangeLedger: WireMessage, Equatable {
+  public var accounts: [ChangeAccount] = []
+
+  public init() {}
+  public init(
+    accounts: [ChangeAccount] = []
+  ) {
+    self.accounts = accounts
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeLedger>) { sfmedir__v1__change_ledger__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangeLedger, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&accounts, &c.accounts, &c.n_accounts)
+  }
+}
+
 public struct AbandonedImport: WireMessage, Equatable {
   public var isUndone: Bool = false
 
@@ -2274,6 +2351,10 @@ public struct Carried: WireMessage, Equatable {
     case removedFile(CarriedCopy)
     case keptStatements(KeptStatements)
     case formerAlias(PatientAlias)
+    case announcedValues(PatientRecord)
+    case announcedMerge(PatientDoubt)
+    case announcementTimes(AnnouncementLog)
+    case waitingMerge(WaitingAnnouncement)
   }
 
   public var subjects: [[UInt8]] = []
@@ -2316,6 +2397,18 @@ public struct Carried: WireMessage, Equatable {
       case .formerAlias(let v):
         c.value_case.rawValue = 136
         c.former_alias = v.wire(in: a)
+      case .announcedValues(let v):
+        c.value_case.rawValue = 220
+        c.announced_values = v.wire(in: a)
+      case .announcedMerge(let v):
+        c.value_case.rawValue = 221
+        c.announced_merge = v.wire(in: a)
+      case .announcementTimes(let v):
+        c.value_case.rawValue = 222
+        c.announcement_times = v.wire(in: a)
+      case .waitingMerge(let v):
+        c.value_case.rawValue = 223
+        c.waiting_merge = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -2328,6 +2421,10 @@ public struct Carried: WireMessage, Equatable {
       case 7: value = .removedFile(try .init(wire: c.removed_file, in: a))
       case 135: value = .keptStatements(try .init(wire: c.kept_statements, in: a))
       case 136: value = .formerAlias(try .init(wire: c.former_alias, in: a))
+      case 220: value = .announcedValues(try .init(wire: c.announced_values, in: a))
+      case 221: value = .announcedMerge(try .init(wire: c.announced_merge, in: a))
+      case 222: value = .announcementTimes(try .init(wire: c.announcement_times, in: a))
+      case 223: value = .waitingMerge(try .init(wire: c.waiting_merge, in: a))
       default: break
       }
     }

@@ -266,7 +266,6 @@ public struct SeriesEntry: WireMessage, Equatable {
   public var priors: PriorChoice?
   public var level: LevelMatch?
   public var reports: [JoinedReport] = []
-  public var clauseDrafts: [Bool] = []
   public var study: StudyValues?
 
   public init() {}
@@ -275,7 +274,7 @@ public struct SeriesEntry: WireMessage, Equatable {
     labels: [Label] = [], collections: [String] = [], clauses: [String] = [],
     searchedLiterally: Bool = false, features: [SliceFeatures] = [], clauseVerdicts: [String] = [],
     priors: PriorChoice? = nil, level: LevelMatch? = nil, reports: [JoinedReport] = [],
-    clauseDrafts: [Bool] = [], study: StudyValues? = nil
+    study: StudyValues? = nil
   ) {
     self.central = central
     self.files = files
@@ -290,7 +289,6 @@ public struct SeriesEntry: WireMessage, Equatable {
     self.priors = priors
     self.level = level
     self.reports = reports
-    self.clauseDrafts = clauseDrafts
     self.study = study
   }
 
@@ -309,7 +307,6 @@ public struct SeriesEntry: WireMessage, Equatable {
     try a.copy(&priors, &c.priors)
     try a.copy(&level, &c.level)
     try a.copy(&reports, &c.reports, &c.n_reports)
-    try a.copy(&clauseDrafts, &c.clause_drafts, &c.n_clause_drafts)
     try a.copy(&study, &c.study)
   }
 }
@@ -318,16 +315,14 @@ public struct JoinedReport: WireMessage, Equatable {
   public var edition: ReportEdition?
   public var start: UInt32 = 0
   public var size: UInt32 = 0
-  public var isOfPatient: Bool = false
 
   public init() {}
   public init(
-    edition: ReportEdition? = nil, start: UInt32 = 0, size: UInt32 = 0, isOfPatient: Bool = false
+    edition: ReportEdition? = nil, start: UInt32 = 0, size: UInt32 = 0
   ) {
     self.edition = edition
     self.start = start
     self.size = size
-    self.isOfPatient = isOfPatient
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__JoinedReport>) { sfmedir__v1__joined_report__init(c) }
@@ -335,7 +330,6 @@ public struct JoinedReport: WireMessage, Equatable {
     try a.copy(&edition, &c.edition)
     try a.copy(&start, &c.start)
     try a.copy(&size, &c.size)
-    try a.copy(&isOfPatient, &c.is_of_patient)
   }
 }
 

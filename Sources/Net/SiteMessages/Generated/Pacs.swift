@@ -47,6 +47,106 @@ public struct DroppedCount: WireMessage, Equatable {
   }
 }
 
+public struct SpooledMessage: WireMessage, Equatable {
+  public var number: UInt64 = 0
+  public var sender: String = ""
+  public var messageType: String = ""
+  public var controlID: String = ""
+  public var reason: String = ""
+
+  public init() {}
+  public init(
+    number: UInt64 = 0, sender: String = "", messageType: String = "", controlID: String = "",
+    reason: String = ""
+  ) {
+    self.number = number
+    self.sender = sender
+    self.messageType = messageType
+    self.controlID = controlID
+    self.reason = reason
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SpooledMessage>) { sfmedir__v1__spooled_message__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SpooledMessage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&number, &c.number)
+    try a.copy(&sender, &c.sender)
+    try a.copy(&messageType, &c.message_type)
+    try a.copy(&controlID, &c.control_id)
+    try a.copy(&reason, &c.reason)
+  }
+}
+
+public struct UnusedMessages: WireMessage, Equatable {
+  public var messageType: String = ""
+  public var messages: UInt64 = 0
+
+  public init() {}
+  public init(
+    messageType: String = "", messages: UInt64 = 0
+  ) {
+    self.messageType = messageType
+    self.messages = messages
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__UnusedMessages>) { sfmedir__v1__unused_messages__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__UnusedMessages, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&messageType, &c.message_type)
+    try a.copy(&messages, &c.messages)
+  }
+}
+
+public struct MessageStatus: WireMessage, Equatable {
+  public var isOn: Bool = false
+  public var connections: UInt32 = 0
+  public var rejectedConnections: UInt64 = 0
+  public var waitingCount: UInt64 = 0
+  public var oldestWaitingSeconds: UInt64 = 0
+  public var refusedCount: UInt64 = 0
+  public var waiting: [SpooledMessage] = []
+  public var refused: [SpooledMessage] = []
+  public var received: UInt64 = 0
+  public var applied: UInt64 = 0
+  public var turnedAway: UInt64 = 0
+  public var unused: [UnusedMessages] = []
+
+  public init() {}
+  public init(
+    isOn: Bool = false, connections: UInt32 = 0, rejectedConnections: UInt64 = 0,
+    waitingCount: UInt64 = 0, oldestWaitingSeconds: UInt64 = 0, refusedCount: UInt64 = 0,
+    waiting: [SpooledMessage] = [], refused: [SpooledMessage] = [], received: UInt64 = 0,
+    applied: UInt64 = 0, turnedAway: UInt64 = 0, unused: [UnusedMessages] = []
+  ) {
+    self.isOn = isOn
+    self.connections = connections
+    self.rejectedConnections = rejectedConnections
+    self.waitingCount = waitingCount
+    self.oldestWaitingSeconds = oldestWaitingSeconds
+    self.refusedCount = refusedCount
+    self.waiting = waiting
+    self.refused = refused
+    self.received = received
+    self.applied = applied
+    self.turnedAway = turnedAway
+    self.unused = unused
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MessageStatus>) { sfmedir__v1__message_status__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MessageStatus, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&isOn, &c.is_on)
+    try a.copy(&connections, &c.connections)
+    try a.copy(&rejectedConnections, &c.rejected_connections)
+    try a.copy(&waitingCount, &c.waiting_count)
+    try a.copy(&oldestWaitingSeconds, &c.oldest_waiting_seconds)
+    try a.copy(&refusedCount, &c.refused_count)
+    try a.copy(&waiting, &c.waiting, &c.n_waiting)
+    try a.copy(&refused, &c.refused, &c.n_refused)
+    try a.copy(&received, &c.received)
+    try a.copy(&applied, &c.applied)
+    try a.copy(&turnedAway, &c.turned_away)
+    try a.copy(&unused, &c.unused, &c.n_unused)
+  }
+}
+
 public struct GatewayStatusReply: WireMessage, Equatable {
   public var node: String = ""
   public var title: String = ""
@@ -67,6 +167,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
   public var droppedObjects: UInt64 = 0
   public var droppedCounts: [DroppedCount] = []
   public var dropped: [SpooledObject] = []
+  public var messages: MessageStatus?
   public var mirrors: [MirrorStatus] = []
 
   public init() {}
@@ -77,7 +178,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     refused: [SpooledObject] = [], receivedObjects: UInt64 = 0, storedObjects: UInt64 = 0,
     answers: UInt64 = 0, problems: [String] = [], waiting: [SpooledObject] = [],
     droppedObjects: UInt64 = 0, droppedCounts: [DroppedCount] = [], dropped: [SpooledObject] = [],
-    mirrors: [MirrorStatus] = []
+    messages: MessageStatus? = nil, mirrors: [MirrorStatus] = []
   ) {
     self.node = node
     self.title = title
@@ -98,6 +199,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     self.droppedObjects = droppedObjects
     self.droppedCounts = droppedCounts
     self.dropped = dropped
+    self.messages = messages
     self.mirrors = mirrors
   }
 
@@ -122,6 +224,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     try a.copy(&droppedObjects, &c.dropped_objects)
     try a.copy(&droppedCounts, &c.dropped_counts, &c.n_dropped_counts)
     try a.copy(&dropped, &c.dropped, &c.n_dropped)
+    try a.copy(&messages, &c.messages)
     try a.copy(&mirrors, &c.mirrors, &c.n_mirrors)
   }
 }
@@ -144,17 +247,20 @@ public struct RefusedSelection: WireMessage, Equatable {
 
 public struct RefusedCount: WireMessage, Equatable {
   public var objects: UInt64 = 0
+  public var messages: UInt64 = 0
 
   public init() {}
   public init(
-    objects: UInt64 = 0
+    objects: UInt64 = 0, messages: UInt64 = 0
   ) {
     self.objects = objects
+    self.messages = messages
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RefusedCount>) { sfmedir__v1__refused_count__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__RefusedCount, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&objects, &c.objects)
+    try a.copy(&messages, &c.messages)
   }
 }
 

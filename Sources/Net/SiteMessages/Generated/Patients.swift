@@ -249,26 +249,19 @@ public struct AnnouncementLog: WireMessage, Equatable {
 
 public struct WaitingAnnouncement: WireMessage, Equatable {
   public var announcement: PatientAnnouncement?
-  public var receivedAtMilliseconds: UInt64 = 0
-  public var position: UInt32 = 0
   public var valuesAtMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    announcement: PatientAnnouncement? = nil, receivedAtMilliseconds: UInt64 = 0,
-    position: UInt32 = 0, valuesAtMilliseconds: UInt64 = 0
+    announcement: PatientAnnouncement? = nil, valuesAtMilliseconds: UInt64 = 0
   ) {
     self.announcement = announcement
-    self.receivedAtMilliseconds = receivedAtMilliseconds
-    self.position = position
     self.valuesAtMilliseconds = valuesAtMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WaitingAnnouncement>) { sfmedir__v1__waiting_announcement__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__WaitingAnnouncement, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&announcement, &c.announcement)
-    try a.copy(&receivedAtMilliseconds, &c.received_at_milliseconds)
-    try a.copy(&position, &c.position)
     try a.copy(&valuesAtMilliseconds, &c.values_at_milliseconds)
   }
 }

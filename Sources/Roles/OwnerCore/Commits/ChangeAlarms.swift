@@ -133,7 +133,8 @@ final class ChangeAlarms: Sendable {
     async throws
   {
     let isOfAll = account.sender == ChangeLedger.allSenders
-    let limit = UInt64(owner.limits.removalsPerDay) * (isOfAll ? ChangeLedger.limitsOfAllSenders : 1)
+    let limit =
+      UInt64(owner.limits.removalsPerDay) * (isOfAll ? ChangeLedger.limitsOfAllSenders : 1)
     guard account.total > limit else { return }
     let person = Self.person(of: account, command)
     throw try await refusal(

@@ -25,7 +25,8 @@ enum DraftKind {
     } else if action == .identify || isFromGateway && !draft.passages.carried.isEmpty {
       self = .patients
     } else if action == .label,
-      isFromGateway || rows.contains(where: { results(in: $0) != results(in: draft.before($0.name)) })
+      isFromGateway
+        || rows.contains(where: { results(in: $0) != results(in: draft.before($0.name)) })
     {
       self = .results
     } else {

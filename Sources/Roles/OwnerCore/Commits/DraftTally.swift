@@ -65,7 +65,8 @@ struct DraftTally {
     let labels = row.content.labels.filter {
       $0.isOfResult && !$0.isDraft && !$0.value.isEmpty && !Self.detailKeys.contains($0.key)
     }
-    return Set(labels.map { mark(row.name.id, Array($0.key.utf8), Array($0.value.utf8), $0.textKey) })
+    return Set(
+      labels.map { mark(row.name.id, Array($0.key.utf8), Array($0.value.utf8), $0.textKey) })
   }
 
   /// Counts each patient once a day, because the files of one correction come in many commits.

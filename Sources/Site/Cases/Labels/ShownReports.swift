@@ -34,7 +34,8 @@ extension SeriesEntry {
     guard !reports.isEmpty, let joined = labels.last(where: \.isReport) else { return [] }
     let bytes = Array(joined.value.utf8)
     return reports.map {
-      let text = String(decoding: bytes.dropFirst(Int($0.start)).prefix(Int($0.size)), as: UTF8.self)
+      let text = String(
+        decoding: bytes.dropFirst(Int($0.start)).prefix(Int($0.size)), as: UTF8.self)
       return Label(key: Label.report, value: text, edition: $0.edition)
     }
   }

@@ -44,7 +44,9 @@ package struct HandedReports: Sendable {
     var handed = HandedReports()
     var labels: [Label] = []
     var failure: RPCError?
-    func areExplained() -> Bool { joined.allSatisfy { whole in labels.contains { $0.stands(for: whole) } } }
+    func areExplained() -> Bool {
+      joined.allSatisfy { whole in labels.contains { $0.stands(for: whole) } }
+    }
     for (at, file) in (documents + others).enumerated() {
       if at >= documents.count, areExplained() { break }
       do {
