@@ -188,7 +188,10 @@ struct Answers {
     guard let name = field.first, let last = field.last, name.verdict == nil else { return }
     let end = last.words.upperBound
     var stated = Set(field.compactMap(\.verdict))
-    if stated.isEmpty, passage.gaps[end].contains(.emptyAnswer) { stated = [.denied] }
+    let isUnticked =
+      passage.gaps[end].contains(.emptyAnswer)
+      || passage.gaps[name.words.lowerBound].contains(.emptyBox)
+    if stated.isEmpty, isUnticked { stated = [.denied] }
     let inner = field.dropFirst().map(\.words.lowerBound)
     if stated.isEmpty {
       for at in inner where passage.gaps[at].contains(.cell) { passage.gaps[at].remove(.stop) }

@@ -23,8 +23,10 @@ struct Passage {
     static let cell = Gap(rawValue: 4096)
     /// A dash between blanks, or an equals sign.
     static let dash = Gap(rawValue: 8192)
-    /// A field's answer that is only a dash.
+    /// A field's answer that is only a dash or an empty box.
     static let emptyAnswer = Gap(rawValue: 16384)
+    /// An empty box at the start of a line.
+    static let emptyBox = Gap(rawValue: 32768)
   }
 
   let bytes: [UInt8]
@@ -163,6 +165,15 @@ extension Passage.Gap {
       }
     }
     formUnion(Self.separator(in: text.prefix { !$0.isNewline }, isLast: contains(.line) || isLast))
+    if contains(.line) || bytes.startIndex == 0,
+      Self.isEmptyBox(text.reversed().prefix { !$0.isNewline }.reversed())
+    {
+      insert(.emptyBox)
+    }
+  }
+
+  private static func isEmptyBox(_ signs: some Sequence<Character>) -> Bool {
+    ["[]", "☐"].contains(String(signs.filter { !$0.isWhitespace && $0 != "-" }))
   }
 
   /// Returns what the signs in the rest of a word's line say about the cells of that line.
@@ -172,7 +183,7 @@ extension Passage.Gap {
     let dashes = marks.filter { !":|│".contains($0) }
     if isLast {
       let isDash = ["-", "–", "—", "−", "(-)", "∅"].contains(dashes)
-      return isDash && (isCell || marks.first == ":") ? .emptyAnswer : []
+      return isEmptyBox(dashes) || isDash && (isCell || marks.first == ":") ? .emptyAnswer : []
     }
     if marks.count > 3, marks.allSatisfy({ $0 == "." || $0 == "_" }) { return .cell }
     if isCell, !marks.contains(where: { ".,;!".contains($0) }) { return .cell }

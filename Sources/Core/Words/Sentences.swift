@@ -59,9 +59,8 @@ struct Sentences {
     if outline.heading(at: at) != nil, at >= outline.heading(at: start)?.end ?? 0 { return true }
     if gap.contains(.period), !passage.isJoined(at), !endsAbbreviation(at - 1) { return true }
     guard gap.contains(.line), gap.isDisjoint(with: [.comma, .colon]) else { return false }
-    if passage.gaps[at + 1].contains(.colon) || passage.gaps[at - 1].contains(.colon) {
-      return true
-    }
+    if passage.gaps[at + 1].contains(.colon) { return true }
+    if passage.gaps[at - 1].contains(.colon), !last.isIn(.excludes) { return true }
     if last.isConjunction || last.isIn(.fillers) || last.isIn(.excludes) { return false }
     if passage.meanings[at].isConjunction || wrapsDenial(from: max(start, lineStart), to: at) {
       return false
