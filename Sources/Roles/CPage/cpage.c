@@ -41,6 +41,9 @@ static const struct {
     {"tables.js", (const unsigned char[]){
 #embed "../WebServer/Page/tables.js" suffix(, 0)
     }},
+    {"display.js", (const unsigned char[]){
+#embed "../WebServer/Page/display.js" suffix(, 0)
+    }},
     {"dom.js", (const unsigned char[]){
 #embed "../WebServer/Page/dom.js" suffix(, 0)
     }},

@@ -17,7 +17,10 @@ import Testing
     for route in Route.all where await ![401, 404].contains(site.ask(route.name).status) {
       answered.append(route.name)
     }
-    #expect(answered == ["GET /api/server", "GET /auth/start", "GET /auth/callback"])
+    #expect(
+      answered == [
+        "GET /IHEInvokeImageDisplay", "GET /api/server", "GET /auth/start", "GET /auth/callback",
+      ])
     let page = await site.ask("GET /")
     #expect(page.status == 200 && page.fields["Cache-Control"] == "no-store")
     #expect(await site.ask("GET /../logins").status == 404)

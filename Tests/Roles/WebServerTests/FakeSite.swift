@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Messages
 import RPC
 import SiteMessages
@@ -56,8 +57,15 @@ final class FakeSite: Sendable {
   }
 
   func list(_ request: ListSeriesRequest) -> ListSeriesReply {
-    let entries = state.withLock { $0.entries }.filter {
-      !Set(request.ids).isDisjoint(with: [$0.patientID, $0.studyID, $0.seriesID, $0.fileID])
+    let entries = state.withLock { $0.entries }.filter { entry in
+      guard let filter = request.filter, !(filter.patients + filter.names).isEmpty else {
+        let ids = [entry.patientID, entry.studyID, entry.seriesID, entry.fileID]
+        return !Set(request.ids).isDisjoint(with: ids)
+      }
+      let dicom = entry.metadata?.dicom ?? DicomAttributes()
+      let names = [dicom.accession, dicom.studyUid, dicom.seriesUid]
+      return (filter.patients.isEmpty || entry.findingPatientIDs.contains(where: filter.patients.contains))
+        && (filter.names.isEmpty || names.contains(where: filter.names.contains))
     }
     return ListSeriesReply(
       items: entries.flatMap {

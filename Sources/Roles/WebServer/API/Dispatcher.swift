@@ -83,6 +83,8 @@ struct Route: Sendable {
     Route("GET /api/cases/{id}/history") { try await ChangeRoutes(context: $0).history() },
     Route("POST /api/cases/{id}/viewer") { try await ViewerLogins(web: $0.web).makeLink($0) },
     Route("GET /api/ids/{id}") { try await CaseRoutes(context: $0).complete() },
+    Route("GET /api/display") { try await DisplayRoutes(context: $0).resolve() },
+    Route("GET /IHEInvokeImageDisplay", open: { DisplayRoutes.invoke($1) }),
     Route("GET /api/health") { try await HealthRoutes(context: $0).describe() },
     Route("GET /api/messages") { try await MessageRoutes(context: $0).list() },
     Route("POST /api/messages/retry") { try await MessageRoutes(context: $0).retry() },

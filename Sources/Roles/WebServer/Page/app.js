@@ -16,6 +16,7 @@ import {
   state,
 } from "/dom.js";
 import { dataset, datasets } from "/datasets.js";
+import { display } from "/display.js";
 import { addAttributes } from "/filters.js";
 import { findings } from "/findings.js";
 import { followDrops } from "/drop.js";
@@ -38,6 +39,7 @@ const VIEWS = new Map(
     library,
     patient: subject,
     study: subject,
+    display,
     search,
     case: single,
     priors,

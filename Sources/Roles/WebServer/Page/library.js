@@ -143,10 +143,14 @@ class Library {
 }
 
 // #patient/ID and #study/ID. Also has the series that no search finds, such as reports.
-export function subject({ id, signal }) {
+// The parameter `study` chooses some of a patient's studies.
+export function subject({ id, parameters, signal }) {
   const element = h("div.sheet.broad");
-  const filters = new URLSearchParams({ within: id });
+  const chosen = parameters.getAll("study");
+  const ids = chosen.length ? chosen : [id];
+  const filters = new URLSearchParams(ids.map((one) => ["within", one]));
   const isPatient = id.startsWith("c");
+  const isPart = !isPatient || chosen.length > 0;
   let priors = session.isResearcher() ? null : true;
 
   async function load() {
@@ -162,8 +166,10 @@ export function subject({ id, signal }) {
     }
   }
 
-  function show(cases, hasMore) {
+  function show(listed, hasMore) {
     const back = h("a.back", { href: "#library" }, "← Library");
+    // A study may have moved to another person since the link was made.
+    const cases = listed.filter((one) => !chosen.length || one.patient_id === id);
     if (!cases.length) return fill(element, state("Nothing is here", "It may be removed.", back));
     const [first] = cases;
     const studies = studiesOf(cases);
@@ -183,7 +189,7 @@ export function subject({ id, signal }) {
         "div.heading",
         h("h1", patient(first) || "Unknown patient"),
         h("span.muted.gap", facts),
-        !isPatient && first.patient_id && h("a.button", { href }, "All studies"),
+        isPart && first.patient_id && h("a.button", { href }, "All studies"),
       ),
       selection.element,
       timeline(studies, selection),

@@ -289,6 +289,61 @@ paths:
       responses:
         <<: *problems
         "200": {description: The only such id., content: {application/json: {schema: {type: object, required: [id], properties: {id: *id}}}}}
+  /api/display:
+    get:
+      operationId: resolveDisplayLink
+      summary: The site's patients and studies that a link of IHE Invoke Image Display names
+      description: The page asks this for a link to /IHEInvokeImageDisplay, which has the same parameters. Ids match exactly.
+      parameters:
+        - {name: requestType, in: query, required: true, schema: {type: string, enum: [PATIENT, STUDY]},
+           description: "PATIENT needs `patientID`. STUDY needs `studyUID` or `accessionNumber`."}
+        - {name: patientID, in: query, schema: &display_text {type: string, minLength: 1}, description: "A present or former id, as ID or ID^^^ISSUER."}
+        - {name: patientName, in: query, schema: *display_text, description: "Family^Given. It chooses among the people with the id."}
+        - {name: patientBirthDate, in: query, schema: *display_text, description: It chooses among the people with the id.}
+        - {name: studyUID, in: query, schema: *display_text, description: "At most 50, with commas."}
+        - {name: accessionNumber, in: query, schema: *display_text, description: "At most 50, with commas."}
+        - {name: lowerDateTime, in: query, schema: *display_text, description: "The earliest time of a study, such as 2024-06-19T14:30:00."}
+        - {name: upperDateTime, in: query, schema: *display_text, description: The latest time of a study.}
+        - {name: mostRecentResults, in: query, schema: {type: integer, minimum: 0, maximum: 4294967295}, description: "The number of studies. 0 means all."}
+        - {name: modalitiesInStudy, in: query, schema: *display_text, description: "A study must have one of these, with commas."}
+        - {name: viewerType, in: query, schema: *display_text, description: Ignored.}
+        - {name: diagnosticQuality, in: query, schema: *display_text, description: Ignored.}
+        - {name: keyImagesOnly, in: query, schema: *display_text, description: Ignored.}
+      responses:
+        <<: *problems
+        "200":
+          description: Without a doubt there is at most one candidate.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [candidates, doubt, missing]
+                properties:
+                  doubt: {type: [string, "null"], enum: [several_patients, several_studies, other_person, other_issuer, null],
+                          description: Why a person must choose.}
+                  missing: {type: integer, description: The number of UIDs or accession numbers that found nothing.}
+                  candidates:
+                    type: array
+                    items:
+                      type: object
+                      required: [patient_id, patient, issuer, patient_name, birth_date, sex, all_studies, more_studies, studies]
+                      properties:
+                        patient_id: *id
+                        patient: {type: string}
+                        issuer: {type: string}
+                        patient_name: {type: string}
+                        birth_date: {type: string}
+                        sex: {type: string}
+                        all_studies: {type: boolean, description: Whether the link means the patient with all studies.}
+                        more_studies: {type: boolean, description: Whether more than the 100 listed studies match.}
+                        studies:
+                          type: array
+                          description: The latest first.
+                          items:
+                            type: object
+                            required: [study_id, date, description, accession, modalities]
+                            properties: {study_id: *id, date: {type: string}, description: {type: string}, accession: {type: string},
+                                         modalities: {type: array, items: {type: string}}}
   /api/health:
     get:
       operationId: getHealth
