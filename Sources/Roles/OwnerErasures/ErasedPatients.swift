@@ -1,4 +1,5 @@
 import Base
+import Cases
 import Dicom
 import ImagePipeline
 import Messages
@@ -124,11 +125,36 @@ extension ErasedPatients {
       else { throw RPCError(.permissionDenied, "this needs the role uploader") }
     }
     let stored = try await TargetResolver(draft).erasedIDs(of: target)
-    let kept = try await keptPeople(of: target, stored.compactMap { Subject($0)?.patientID })
+    var kept = try await keptPeople(of: target, stored.compactMap { Subject($0)?.patientID })
+    if stored.isEmpty, kept.isEmpty { kept = try await waitingPerson(of: target) }
     let ids = Set(stored).union(kept.keys).sorted { $0.lexicographicallyPrecedes($1) }
     try await requireLevel(toErase: ids)
     let described = try await describe(ids, of: target, kept: kept)
     return ErasureSubjects(subjectIDs: ids, erasedPatients: described)
+  }
+
+  /// Returns an unused id with the aliases of a person of whom the site has only waiting messages.
+  /// The order leaves tombstones of these aliases, by which its purge finds the messages. Throws
+  /// `SeveralPatients` if the messages give the Patient ID to different people.
+  private func waitingPerson(of target: SubjectTarget) async throws -> [[UInt8]: [PatientAlias]] {
+    guard case .patient(let typed) = target.name else { return [:] }
+    let id = PatientTraits.id(from: typed)
+    let people = try await WaitingRoom(draft).messages(naming: [id]).map { message in
+      message.people.filter { PatientTraits.id(from: $0.id) == id }
+    }.filter { !$0.isEmpty }
+    var aliases: [PatientAlias] = []
+    for own in people {
+      guard aliases.isEmpty || PatientMatch.areOnePerson(aliases, own) else {
+        throw RPCError(
+          .severalPatients,
+          "messages wait for several people with this id; drop those of the one you mean with"
+            + " 'sfmedir label --waiting --drop ID'")
+      }
+      for alias in own where !aliases.contains(alias) { aliases.append(alias) }
+    }
+    if aliases.isEmpty { return [:] }
+    let free = try await PatientRegister(draft).freeID(nil, else: ["waiting", id])
+    return [free.bytes: aliases]
   }
 
   /// Throws `LevelTooLow` if masters would leave the history of statements that are kept for one of

@@ -21,8 +21,6 @@ struct UndoPlan {
   /// The row versions of the confirmed plan. A retry must not undo later ones.
   private var confirmed: [RowName: UInt32]?
   private var report = HistoryReport()
-  /// The only kind of change that is taken back, if any. An upload can share an import's command.
-  private var action: RowAction?
   /// The series that selected uploads have created. They have changed no stored data, so they stay.
   private var newSeries: Set<SeriesID> = []
   /// The selected uploads, by the rows of their objects.
@@ -84,7 +82,7 @@ struct UndoPlan {
       var plan = UndoPlan(draft: draft, selection: selection, confirmed: confirmed)
       if let ticket {
         try await draft.require(ticket, toBe: .abandoned)
-        plan.action = .label
+        draft.isTakeBack = true
       }
       reply.undoDays = try await plan.prepare()
       confirmed = plan.confirmed
@@ -159,8 +157,9 @@ struct UndoPlan {
     return undoDays
   }
 
+  /// An upload can share the command of an import, and stays when that is taken back.
   private func isOfAction(_ step: Step) -> Bool {
-    action == nil || step.after.content.action == action
+    !draft.isTakeBack || [.label, .identify].contains(step.after.content.action)
   }
 
   private mutating func revert(_ steps: [Step], of history: RowHistory) async throws {

@@ -32,8 +32,10 @@ struct LabelCall {
   ) async throws -> ChangeReply {
     let changes = request.changes
     let limit = LabelTable.maximumOtherNames
-    guard changes.allSatisfy({ $0.otherNames.count <= limit && $0.claims.count <= limit })
-    else { throw RPCError(.invalidArgument, "a request has too many names") }
+    let counts = changes.flatMap { [$0.otherNames.count, $0.claims.count, $0.laterAliases.count] }
+    guard counts.allSatisfy({ $0 <= limit }) else {
+      throw RPCError(.invalidArgument, "a request has too many names")
+    }
     for change in changes {
       // An export has the value of a withdrawal as it was stored.
       try change.labels.filter { !request.verbatim || $0.key != Label.withdrawn }.checkAsChange()
@@ -47,7 +49,14 @@ struct LabelCall {
       let labelling = Labelling(
         draft: draft, isVerbatim: request.verbatim, command: committer.command.id,
         isPreview: isPreview)
-      var outcomes = try await labelling.plan(changes)
+      let dismissals = Dismissals(draft: draft)
+      let admitted = try await dismissals.admit(request.changes)
+      let changes = admitted.map(\.change)
+      var outcomes = try await labelling.plan(results: changes)
+      for index in changes.indices where admitted[index].isDismissed {
+        outcomes[index] = dismissals.outcome(after: outcomes[index])
+      }
+      if !isPreview, !request.verbatim { try await dismissals.note(changes, outcomes) }
       let call = LabelCall(changes: changes, isPreview: isPreview, draft: draft)
       try await call.dropWaiting(&outcomes)
       try await call.letWait(&outcomes)
@@ -64,36 +73,71 @@ struct LabelCall {
     return reply
   }
 
-  /// Lets the removal of the label `report` from an accession number drop the results that wait for
-  /// it. No erasure can name a patient without files.
+  /// Answers a gateway, which may send only results, and must not learn what is stored.
+  static func answer(results request: LabelRequest, at owner: Owner, _ context: CallContext)
+    async throws -> ChangeReply
+  {
+    guard !request.verbatim, request.importID.isEmpty, request.changes.allSatisfy(\.isBareResult)
+    else { throw RPCError(.permissionDenied, "a gateway may send only results") }
+    var named = request
+    for index in named.changes.indices {
+      for at in named.changes[index].labels.indices {
+        named.changes[index].labels[at].edition?.sender = context.sender ?? ""
+      }
+    }
+    let reply = try await answer(named, isPreview: false, at: owner, context)
+    let outcomes = reply.outcomes.map { outcome -> TargetOutcome in
+      guard let error = outcome.failure?.error else {
+        return TargetOutcome(changed: !outcome.isWaiting, isWaiting: outcome.isWaiting)
+      }
+      // That refusal has the size of the stored reports.
+      let full = RPCError(.unusableLabels, "the study cannot take this report beside its labels")
+      return TargetOutcome(failure: ItemFailure(error.reason == .unusableLabels ? full : error))
+    }
+    return ChangeReply(command: reply.command, outcomes: outcomes)
+  }
+
+  /// Lets the removal of the label `report` from a study drop the results that wait for it.
   private func dropWaiting(_ outcomes: inout [TargetOutcome]) async throws {
     var removals: [String: Int] = [:]
     for (index, change) in changes.enumerated() where change.labels == [Label(key: Label.report)] {
-      if let number = change.target?.accession { removals[number] = index }
+      if let name = change.target?.accession { removals[name] = index }
     }
-    guard !removals.isEmpty else { return }
-    try await draft.load(
-      [], .samples, typed: removals.keys.map { draft.naming.token(.accession, $0) })
-    for waiting in WaitingChange.all(in: draft) {
-      guard let index = removals[waiting.accession] else { continue }
-      for name in waiting.rows { draft[name].delete() }
+    let naming = draft.naming
+    let tokens = removals.keys.flatMap {
+      [naming.token(.accession, $0), WaitingRoom.token(ofStudy: naming.studyID(uid: $0).bytes)]
+    }
+    let room = WaitingRoom(draft)
+    let dropped = try await room.messages(under: tokens)
+    try await Dismissals(draft: draft).note(waiting: dropped)
+    for message in dropped {
+      room.end(message)
+      let change = message.entry.change
+      guard let index = removals[change.studyName] ?? removals[change.studyUid] else { continue }
       outcomes[index].failure = nil
       outcomes[index].changed = true
       outcomes[index].remark = "its waiting results are dropped, which no undo takes back"
     }
   }
 
-  /// Keeps the changes that wait for a study whose accession number no visible file has yet.
+  /// Keeps the results whose studies have no visible file yet.
   private func letWait(_ outcomes: inout [TargetOutcome]) async throws {
     let early = changes.indices.filter { index in
-      guard changes[index].waits, outcomes[index].failure?.error.reason == .notStored,
-        case .accession(let number) = changes[index].target?.name
+      guard changes[index].waits, !changes[index].studyName.isEmpty,
+        let failure = outcomes[index].failure
       else { return false }
-      return draft.found.counts(draft.naming.token(.accession, number)).files == 0
+      return changes[index].hasWaited
+        || failure.error.reason == .notStored && !draft.hasStudy(of: changes[index])
     }
     guard !early.isEmpty else { return }
     let now = Runtime.clock.wallTime()
-    let erased = try await WaitingChange.areErased(early.map { (changes[$0], now) }, in: draft)
+    let room = WaitingRoom(draft)
+    let entries = early.map { index -> WaitingEntry in
+      var change = changes[index]
+      change.hasWaited = false
+      return WaitingEntry(result: change)
+    }
+    let erased = try await room.areErased(entries.map { ($0, now) })
     let refusal = RPCError(
       .instanceErased,
       "the patient was erased; if the study is new, import the result after its pictures")
@@ -102,8 +146,7 @@ struct LabelCall {
         isErased ? TargetOutcome(failure: ItemFailure(refusal)) : TargetOutcome(isWaiting: true)
     }
     if isPreview { return }
-    try await WaitingChange.keep(
-      early.filter { outcomes[$0].isWaiting }.map { changes[$0] }, in: draft)
+    try await room.keep(zip(entries, erased).filter { !$1 }.map(\.0))
   }
 
   /// Throws `PendingImports` if a change has found its value stored by another open import. The

@@ -11,7 +11,7 @@ package struct ReportFeature: OwnerFeature {
   package init(_ owner: Owner) { self.owner = owner }
 
   package var commitRules: [any CommitRule] {
-    [WaitingReportRule(), UndoneStatementRule(), HeldReportRule()]
+    [WaitingReportRule(), UndoneStatementRule(), HeldReportRule(), UndoneReportRule()]
   }
 
   package var carriers: [any AttachmentCarrier] { [StatementCarrier()] }
@@ -29,8 +29,23 @@ package struct ReportFeature: OwnerFeature {
     }
     router.streaming(ImageOwnerMethods.readDocument) { try await owner.readDocument($0) }
     router.unary(ImageOwnerMethods.listWaitingReports, admittedBy: owner) {
-      try await WaitingReports(owner: owner).list(after: $0.after, $1)
+      try await WaitingList(owner: owner, context: $1).page(after: $0.after)
     }
+    router.unary(ImageOwnerMethods.listTroubledReports, admittedBy: owner) {
+      try await WaitingList(owner: owner, context: $1).troubled()
+    }
+    router.unary(ImageOwnerMethods.dropWaitingReports, admittedBy: owner) {
+      try await WaitingList(owner: owner, context: $1).drop($0.ids)
+    }
+    router.unary(ImageOwnerMethods.sendResults) {
+      try await LabelCall.answer(results: $0, at: owner, $1)
+    }
+  }
+
+  package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {
+    guard !status.master.isEmpty else { return }
+    // The status must not wait for a slow master, which it reports in any case.
+    try? await WaitingList(owner: owner, context: .background(seconds: 2)).count(into: &status)
   }
 
   package func addJobs(to queue: JobQueue) {

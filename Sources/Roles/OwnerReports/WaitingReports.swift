@@ -5,93 +5,109 @@ import Messages
 import OwnerCore
 import RPC
 import SiteMessages
+import SiteRules
 
-/// Gives each waiting report to its study when that arrives, and drops those that have expired.
+/// Gives each waiting result to its study when that arrives. It marks the waiting messages that
+/// need a person, and drops those that are erased or have expired.
 struct WaitingReports: Sendable {
   let owner: Owner
 
-  private static let tokensAtOnce = 250
+  private static let namesAtOnce = 250
 
-  /// Returns the job, whose items are the tokens of accession numbers. Its searches find what has
-  /// expired, and what another owner or an ended process has missed.
+  /// Returns the job, whose items are tokens and ids of rows. Its searches find what is overdue,
+  /// and what another owner or an ended process has missed.
   func job() -> Job<[UInt8]> {
     let search = JobSearch(scope: .site, pauses: .growing(from: .seconds(10), to: .seconds(1800))) {
       position -> JobPage<[UInt8]> in
-      let page = try await page(after: position, .background())
-      return JobPage(Self.tokens(of: page.rows), next: page.next.isEmpty ? nil : page.next)
+      let page = try await owner.waitingRows(after: position, .background())
+      return JobPage(page.rows.map(\.id), next: page.next.isEmpty ? nil : page.next)
     }
     let job = Job(
-      "waiting reports", backlog: JobBacklog(settling: .seconds(1)), batchSize: Self.tokensAtOnce,
+      "waiting reports", backlog: JobBacklog(settling: .seconds(1)), batchSize: Self.namesAtOnce,
       retries: JobRetries(raisesAlert: true), search: search
     ) { try await settle($0.items) }
-    // A report and its study can arrive at the same time, so both count.
     return job.woken(by: owner.commits) { commit in
-      let waiting = commit.rows.filter { $0.facts.type == WaitingPart.rowType.number }
-      return (commit.record?.tokens ?? []) + waiting.flatMap(\.facts.tokens)
+      (commit.record?.tokens ?? []) + commit.rows.flatMap(Self.names(wokenBy:))
     }
+  }
+
+  /// A result and its study can arrive at the same time, so both count. So does a change of a
+  /// patient, after which a refused result may fit.
+  private static func names(wokenBy row: PlainRow) -> [[UInt8]] {
+    if row.name.kind == .study { return [WaitingRoom.token(ofStudy: row.name.id)] }
+    if row.facts.deleted { return [] }
+    if row.facts.type == WaitingPart.rowType.number { return [row.name.id] }
+    guard row.facts.type == PatientRecord.rowType.number, row.version > 1 else { return [] }
+    return row.facts.tokens.map(WaitingRoom.token(ofPatient:))
   }
 
   func settleAll() async throws {
     var after: [UInt8] = []
     repeat {
-      let page = try await page(after: after, .background())
-      for part in Self.tokens(of: page.rows).parts(of: Self.tokensAtOnce) { try await settle(part) }
+      let page = try await owner.waitingRows(after: after, .background())
+      for part in page.rows.map(\.id).parts(of: Self.namesAtOnce) { try await settle(part) }
       after = page.next
     } while !after.isEmpty
   }
 
-  private static func tokens(of rows: [SealedRow]) -> [[UInt8]] {
-    Set(rows.flatMap { $0.facts?.tokens ?? [] }).sorted { $0.lexicographicallyPrecedes($1) }
-  }
-
-  /// Lists a page of the waiting reports.
-  func list(after: [UInt8], _ context: CallContext) async throws
-    -> WaitingReportPage
-  {
-    let page = try await page(after: after, context)
-    let draft = try Draft(at: owner, context)
-    try await draft.load([], .samples, typed: page.rows.flatMap { $0.facts?.tokens ?? [] })
-    let names = Set(page.rows.map(\.name))
-    let reports = WaitingChange.all(in: draft).filter { names.contains($0.rows[0]) }.map {
-      WaitingReport(
-        accession: $0.accession, patientIDs: Array(($0.change.target?.patientIDs ?? []).prefix(2)),
-        receivedAtMilliseconds: $0.receivedAt.milliseconds,
-        expiresAtMilliseconds: $0.expiresAt.milliseconds)
-    }
-    return WaitingReportPage(reports: reports, next: page.next)
-  }
-
-  private func page(after: [UInt8], _ context: CallContext)
-    async throws -> (rows: [SealedRow], next: [UInt8])
-  {
-    let request = ReadRowsRequest(selection: .type(WaitingPart.rowType.number), id: after)
-    let rows = try await owner.rows.read(request, context).rows
-    let last = rows.last?.id ?? []
-    return (rows, after.lexicographicallyPrecedes(last) ? last : [])
-  }
-
-  /// Delivers or drops the reports that wait for these accession numbers, if their time has come.
-  func settle(_ tokens: [[UInt8]]) async throws {
+  /// Delivers, marks or drops the messages with these tokens or rows.
+  func settle(_ names: [[UInt8]]) async throws {
     let committer = Committer(.label, at: owner, .background())
     try await committer.attempting { draft in
-      try await draft.load([], .samples, typed: tokens)
-      var waiting = WaitingChange.all(in: draft)
-      if waiting.isEmpty { return }
-      let erased = try await WaitingChange.areErased(
-        waiting.map { ($0.change, $0.receivedAt) }, in: draft)
-      var ended = zip(waiting, erased).filter(\.1).map(\.0)
-      waiting = zip(waiting, erased).filter { !$1 }.map(\.0)
+      let room = WaitingRoom(draft)
+      let all = try await room.messages(under: names)
+      if all.isEmpty { return }
+      let erased = try await room.areErased(all.map { ($0.entry, $0.receivedAt) })
+      for (message, isErased) in zip(all, erased) where isErased { room.end(message) }
+      let waiting = zip(all, erased).filter { !$1 }.map(\.0)
+      var absent = waiting.filter(\.isMerge)
       let labelling = Labelling(draft: draft, command: committer.command.id)
-      for part in waiting.parts(of: RowLimits.targets) {
-        for (one, outcome) in zip(part, try await labelling.plan(part.map(\.change))) {
-          if outcome.failure == nil || one.expiresAt < Runtime.clock.wallTime() {
-            ended.append(one)
+      for part in waiting.filter({ !$0.isMerge }).parts(of: RowLimits.targets) {
+        let outcomes = try await labelling.plan(results: part.map(\.entry.change))
+        for (message, outcome) in zip(part, outcomes) {
+          if outcome.failure == nil {
+            room.end(message)
+          } else if draft.hasStudy(of: message.entry.change) {
+            room.mark(message, with: .refused)
+          } else {
+            absent.append(message)
           }
         }
       }
-      for name in ended.flatMap(\.rows) { draft[name].delete() }
+      try await expire(absent, in: room)
       try await committer.commit(draft)
     }
+  }
+
+  /// Marks the messages without pictures that are overdue, and drops those that have expired.
+  private func expire(_ messages: [WaitingMessage], in room: WaitingRoom) async throws {
+    let now = Runtime.clock.wallTime()
+    var dropped: [String] = []
+    for message in messages {
+      if message.trouble == .overdue, message.expiresAt < now {
+        room.end(message)
+        dropped.append(message.rows[0].id.shortID)
+      } else {
+        room.mark(message, with: message.overdueAt < now ? .overdue : nil)
+      }
+    }
+    // The audit comes before the commit, so that a crash cannot hide the loss.
+    for ids in dropped.parts(of: 16) {
+      let detail = "no pictures have come within 120 days: \(ids.joined(separator: " "))"
+      try await owner.audit?.record(AuditEvent(action: "dropped waiting reports", detail: detail))
+    }
+  }
+}
+
+extension Owner {
+  /// Returns a page of the rows of waiting messages, and the position after it.
+  func waitingRows(after: [UInt8], _ context: CallContext) async throws
+    -> (rows: [SealedRow], next: [UInt8])
+  {
+    let request = ReadRowsRequest(selection: .type(WaitingPart.rowType.number), id: after)
+    let page = try await rows.read(request, context).rows
+    let last = page.last?.id ?? []
+    return (page, after.lexicographicallyPrecedes(last) ? last : [])
   }
 }
 
@@ -101,13 +117,21 @@ struct WaitingReportRule: CommitRule {
   func typedNames(forStoring file: FileMetadata, in series: SeriesID, _ naming: SiteNaming)
     -> [[UInt8]]
   {
-    [naming.token(.accession, file.dicom?.accession ?? "")]
+    guard let dicom = file.dicom else { return [] }
+    let study = naming.studyID(uid: dicom.studyUid)
+    return [naming.token(.accession, dicom.accession), WaitingRoom.token(ofStudy: study.bytes)]
   }
 
   func followUp(_ draft: Draft, storing record: ObjectRecord?, by committer: Committer) async throws
   {
-    guard record != nil else { return }
-    let tokens = Set(draft.storedRows(of: WaitingPart.rowType).flatMap(\.facts.tokens))
-    if !tokens.isEmpty { try await WaitingReports(owner: draft.owner).settle(Array(tokens)) }
+    guard let record else { return }
+    let rows = draft.storedRows(of: WaitingPart.rowType)
+    if rows.isEmpty { return }
+    // The lookup may also have brought the patient's results for other studies.
+    let series = SeriesID(draft[RowName(.object, record.objectID)].facts.parent)
+    let study = series.flatMap { draft.lineage(of: $0)?.study.bytes } ?? []
+    let tokens = Set(record.tokens + [WaitingRoom.token(ofStudy: study)])
+    let own = rows.filter { !tokens.isDisjoint(with: $0.facts.tokens) }.map(\.name.id)
+    if !own.isEmpty { try await WaitingReports(owner: draft.owner).settle(own) }
   }
 }

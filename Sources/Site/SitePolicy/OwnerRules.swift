@@ -32,6 +32,13 @@ extension MethodRule {
     .init(ImageOwnerMethods.readReport, [.uploader], .init("read a report", .read)),
     .init(
       ImageOwnerMethods.listWaitingReports, [.uploader], .init("listed waiting reports", .query)),
+    .init(
+      ImageOwnerMethods.listTroubledReports, [.uploader, .web],
+      .init("listed waiting reports", .query)),
+    .init(
+      ImageOwnerMethods.dropWaitingReports, [.uploader, .web],
+      .init("dropped waiting reports", .deleted)),
+    .init(ImageOwnerMethods.sendResults, [.gateway], .init("labelled", .updated)),
     .init(ImageOwnerMethods.findErasureSubjects, [.uploader, .officer], .init("listed", .query)),
     .init(
       ImageOwnerMethods.exportKeptOut, [.uploader], and: [.admin],

@@ -12,14 +12,21 @@ extension ReportsExamined: TypedValue {
 }
 
 extension WaitingPart: TypedValue {
-  /// A part of a report that waits for its study. It names a patient and has no parent, so nothing
-  /// of it may outlast its deletion.
+  /// A part of a message that waits for its pictures. It names a patient and has no parent, so
+  /// nothing of it may outlast its deletion.
   public static let rowType = RowType(16, of: WaitingPart.self, history: .untilDeleted)
 
   public static func change(from before: Self?, to after: Self?, by action: RowAction) -> String? {
-    guard action == .label, let after else { return nil }
+    guard [.label, .identify].contains(action), let after else { return nil }
+    if after.isMerge { return "a merge waits for its pictures" }
+    if before != nil { return "a waiting report follows its patient" }
     return after.number == 0 ? "a report waits for its study" : "a further part of a waiting report"
   }
+}
+
+extension DismissedReports: TypedValue {
+  /// The parent is the study. The row of a waiting result has none, so it names no patient.
+  public static let rowType = RowType(210, of: DismissedReports.self, history: .none)
 }
 
 extension KeptStatements: TypedValue {

@@ -77,7 +77,7 @@ public struct RowType: Sendable {
     FormsRenewed.rowType, ListsFollowed.rowType,
     TrainingRecord.rowType,
     ReportPart.rowType, ReportsExamined.rowType, WaitingPart.rowType, KeptStatements.rowType,
-    OpenImport.rowType, ImportLease.rowType, ChangeLedger.rowType,
+    OpenImport.rowType, ImportLease.rowType, ChangeLedger.rowType, DismissedReports.rowType,
     LegalHold.rowType, RetentionRule.rowType, DateAnchor.rowType,
     Dataset.rowType, DatasetCase.rowType,
   ]

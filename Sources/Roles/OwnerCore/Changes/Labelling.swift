@@ -107,6 +107,10 @@ package struct Labelling {
     guard let object = objects.first(where: { $0.view?.visibleFiles != 0 }) ?? objects.first else {
       throw PipelineError.sealBroken("its record")
     }
+    if !isVerbatim, draft.labels(of: subject).haveSeen(changes) {
+      outcome.holderIDs.append(subject.bytes)
+      return
+    }
     try refuseRenaming(subject, by: changes, objects)
     guard subject.level == .file || !changes.contains(where: \.hasPlace) else {
       throw PipelineError.unusableLabels(

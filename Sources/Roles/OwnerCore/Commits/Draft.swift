@@ -49,6 +49,9 @@ package final class Draft {
   package var erased = DraftTombstones()
   /// The commands that the draft takes back.
   package var undone: Set<CommandID> = []
+  /// Whether the undo takes back an unfinished import. That is no person's decision, so the same
+  /// messages must apply when they come again.
+  package var isTakeBack = false
   /// Whether the draft removes files because a rejection note declares them expired.
   package var removesExpired = false
 

@@ -55,7 +55,7 @@ extension Label {
     guard let edition else { return true }
     return isReport && (edition.date.isEmpty || Self.isDate(edition.date))
       && edition.id.utf8.count <= Self.maximumValueBytes / 4
-      && (isTextOfFile || edition.replaces.isEmpty)
+      && (isTextOfFile || edition.replaces.isEmpty) && edition.hasValidMarks
       && edition.sections.count <= ReportRecord.maximumSections && edition.language.utf8.count <= 3
       && edition.sender.utf8.count <= Self.maximumKeyBytes * 2
   }
@@ -69,7 +69,7 @@ extension Label {
   }
 
   /// Whether this version of a report takes the place of another one.
-  fileprivate func supersedes(_ other: Label) -> Bool {
+  func supersedes(_ other: Label) -> Bool {
     guard isNamedReport, other.isNamedReport, let own = edition, let former = other.edition else {
       return false
     }
@@ -103,9 +103,16 @@ extension ReportEdition {
       && (id == other.id || status == .withdrawn && other.adds(to: self))
   }
 
-  fileprivate func precedes(_ other: ReportEdition) -> Bool {
+  /// Orders versions by their dates, then by their status, then by the times of their messages.
+  func precedes(_ other: ReportEdition) -> Bool {
     let count = min(date.count, other.date.count)
-    return (date.prefix(count), status.rawValue) < (other.date.prefix(count), other.status.rawValue)
+    if hasZone, other.hasZone {
+      if timeSeconds != other.timeSeconds { return timeSeconds < other.timeSeconds }
+    } else if date.prefix(count) != other.date.prefix(count) {
+      return date.prefix(count) < other.date.prefix(count)
+    }
+    if status != other.status { return status.rawValue < other.status.rawValue }
+    return sentAtMilliseconds > 0 && sentAtMilliseconds < other.sentAtMilliseconds
   }
 
   /// The key of the row of labels.csv that describes the report in the next row. No label has it.
@@ -123,6 +130,11 @@ extension ReportEdition {
       let places = sections.map { "\($0.role.stated?.rawValue ?? "other"):\($0.start)" }
       object["sections"] = .string(places.joined(separator: " "))
     }
+    if hasZone { object["time"] = .string("\(timeSeconds)") }
+    if sentAtMilliseconds > 0 { object["sent"] = .string("\(sentAtMilliseconds)") }
+    if !mark.isEmpty {
+      object["marks"] = .string((earlierMarks + [mark]).map(\.hex).joined(separator: " "))
+    }
     return object.line
   }
 
@@ -137,6 +149,11 @@ extension ReportEdition {
     if case .bool(true)? = object["partial"] { isPartial = true }
     language = object.string("language") ?? ""
     sender = object.string("sender") ?? ""
+    timeSeconds = UInt64(object.string("time") ?? "") ?? 0
+    sentAtMilliseconds = UInt64(object.string("sent") ?? "") ?? 0
+    let marks = (object.string("marks") ?? "").split(separator: " ")
+    earlierMarks = marks.compactMap { [UInt8](hex: String($0)) }
+    mark = earlierMarks.popLast() ?? []
     for place in (object.string("sections") ?? "").split(separator: " ") {
       let parts = place.split(separator: ":")
       guard parts.count == 2, let start = UInt32(parts[1]) else { return nil }
@@ -157,11 +174,16 @@ extension [Label] {
       reports.removeAll { $0.edition == nil || !isStated && $0.isNamedReport && !$0.value.isEmpty }
       reports += [Label]().replacingValues(by: unnamed)
     }
-    for new in changes where new.isNamedReport && !reports.contains(new) {
-      let isOlder = reports.contains { $0.supersedes(new) && !new.supersedes($0) }
+    for new in changes where new.isNamedReport {
+      if reports.contains(where: { $0.isSameVersion(as: new) || $0.hasSeen(new) }) { continue }
+      let reread = reports.formerReading(of: new)
+      let isOlder = reports.contains { $0 != reread && $0.isLater(than: new) }
       if isOlder || hasUnnamedSuccessor(of: new, in: changes) { continue }
-      reports.removeAll { new.supersedes($0) || isUnnamedVersion($0, of: new, in: changes) }
-      reports.append(new)
+      let replaced = reports.filter {
+        $0 == reread || new.supersedes($0) || isUnnamedVersion($0, of: new, in: changes)
+      }
+      reports.removeAll(where: replaced.contains)
+      reports.append(new.succeeding(replaced))
     }
     return reports.sorted { $0.edition?.date ?? "" < $1.edition?.date ?? "" }
   }

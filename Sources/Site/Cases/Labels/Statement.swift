@@ -114,7 +114,13 @@ extension [Label] {
     }
     let plain = changes.withoutStatement.filter { !$0.isReport }
     let others = withoutStatement.filter { !$0.isReport }.replacingValues(by: plain)
-    return (others + statement(after: changes) + reports(after: changes)).sorted { $0.key < $1.key }
+    let stated: [Label] =
+      switch standing(against: changes) {
+      case .stays: statement
+      case .yields: withoutStatement.statement(after: changes)
+      case .ranked: statement(after: changes)
+      }
+    return (others + stated + reports(after: changes)).sorted { $0.key < $1.key }
   }
 
   private func statement(after changes: [Label]) -> [Label] {

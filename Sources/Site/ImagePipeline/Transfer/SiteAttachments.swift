@@ -90,10 +90,13 @@ package struct SiteAttachments {
   private func readWaitingResults() async throws {
     var parts: [[UInt8]: [WaitingPart]] = [:]
     try await forEach(WaitingPart.self) { part, _ in
+      if part.isMerge { return }
       parts[part.key, default: []].append(part)
       guard let all = parts[part.key], all.count == part.count else { return }
       let bytes = all.sorted { $0.number < $1.number }.flatMap(\.change)
-      guard let change = try? LabelChange(decoding: bytes) else { return }
+      guard var change = try? LabelChange(decoding: bytes) else { return }
+      change.laterAliases = (change.laterAliases + all.flatMap(\.people)).suffix(16)
+      change.hasWaited = true
       parts[part.key] = nil
       let result = CarriedResult(
         change: change, receivedAtMilliseconds: part.receivedAtMilliseconds,
