@@ -15,7 +15,7 @@ struct Dismissals {
 
   private static let maximumCount = 32
 
-  private var person: String { Identity.person(named: draft.context.author) }
+  private var person: String { Identity.person(named: draft.context.author ?? "") }
 
   // MARK: Arriving results
 

@@ -62,6 +62,7 @@ import Testing
     web uploader: MergePatients SplitPatient MoveStudies ConfirmPatients
     web uploader: ConfirmStudies AcceptStatements RejectStatements ReadWaitingStatements
     web uploader: PreviewAnnouncements AcceptAnnouncements RejectAnnouncements
+    web uploader: ListTroubledReports DropWaitingReports
     gateway web uploader: AnnouncePatients
     web uploader: ListReviewGroups ListReviewPictures ListReviewEvents DecideReview
     web uploader officer: GetPatients
@@ -70,7 +71,7 @@ import Testing
     web reader researcher uploader: CheckPixels
     gateway web uploader: ReadDocument Store
     reader admin operator: UserStatus
-    gateway: Similar CheckSpool DoubtRefiled
+    gateway: Similar CheckSpool DoubtRefiled SendResults
     gateway uploader: CheckInstances CheckBarred CompareStudies GetBucketLag
     web uploader: DiscardRefused
     uploader: ComparePacs SendInstance
