@@ -220,3 +220,32 @@ private func digest(_ study: UInt8) -> [UInt8] { Array(repeating: study, count: 
     #expect(whole.shares.map(\.wholeStudies.count) == [3])
   }
 }
+
+@Suite(.computes) struct AnnouncedDoubtTests {
+  @Test func eachAnswerAboutOnePatientDecidesItsDoubtedChange() throws {
+    let change = DoubtedChange(reason: .announcedValues, present: bernd)
+    let report = PatientReport(
+      patientID: patientID(1), record: PatientRecord(aliases: [anna], doubtedChange: change))
+    #expect(OpenDoubt.all(in: [report]).map(\.announced) == [[bernd]])
+    let named = [NamedPatient(report)]
+    let plans = [
+      PatientPlan(merging: named), try PatientPlan(answering: named, with: .acceptStatements),
+      try PatientPlan(splitting: named), try PatientPlan(answering: named, with: .rejectStatements),
+    ]
+    #expect(
+      plans.map(\.act) == [
+        .acceptAnnouncements, .acceptAnnouncements, .rejectAnnouncements, .rejectAnnouncements,
+      ])
+    #expect(plans.allSatisfy { $0.request(as: command)?.subjects.count == 1 })
+  }
+
+  @Test func theAnnouncedSurvivorOfADoubtedMergeComesFirst() {
+    let reports = zip([UInt8(1), 2], [anna, bernd]).map { number, alias in
+      let doubt = PatientDoubt(
+        reason: .announcedConflict, otherPatient: patientID(3 - number), announced: bernd)
+      return PatientReport(
+        patientID: patientID(number), record: PatientRecord(aliases: [alias], doubts: [doubt]))
+    }
+    #expect(OpenDoubt.all(in: reports).map(\.namesToMerge) == [[patientID(2), patientID(1)]])
+  }
+}
