@@ -263,7 +263,7 @@ package.targets += layer(
   .target(name: "OwnerCore", dependencies: ["Base", "Cases", "Dicom", "DicomWeb", "Enrollment",
     "ImageCipher", "ImagePipeline", "Jobs", "Keys", "Messages", "PictureReading", "RPC",
     "SiteMessages", "SiteRules", logging]),
-  .target(name: "OwnerErasures", dependencies: ["Base", "Dicom", "ImagePipeline", "Keys",
+  .target(name: "OwnerErasures", dependencies: ["Base", "Cases", "Dicom", "ImagePipeline", "Keys",
     "Messages", "OwnerCore", "RPC", "SiteMessages", "SiteRules"]),
   .target(name: "OwnerHistory", dependencies: ["Base", "Cases", "ImagePipeline", "Jobs",
     "Messages", "OwnerCore", "RPC", "SiteMessages", "SiteRules", logging]),

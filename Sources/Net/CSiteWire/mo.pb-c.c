@@ -217,6 +217,18 @@ void   sfmedir__v1__waiting_part__init
   static const Sfmedir__V1__WaitingPart init_value = SFMEDIR__V1__WAITING_PART__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__dismissed_report__init
+                     (Sfmedir__V1__DismissedReport         *message)
+{
+  static const Sfmedir__V1__DismissedReport init_value = SFMEDIR__V1__DISMISSED_REPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__dismissed_reports__init
+                     (Sfmedir__V1__DismissedReports         *message)
+{
+  static const Sfmedir__V1__DismissedReports init_value = SFMEDIR__V1__DISMISSED_REPORTS__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__kept_statements__init
                      (Sfmedir__V1__KeptStatements         *message)
 {
@@ -227,6 +239,12 @@ void   sfmedir__v1__waiting_report__init
                      (Sfmedir__V1__WaitingReport         *message)
 {
   static const Sfmedir__V1__WaitingReport init_value = SFMEDIR__V1__WAITING_REPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__drop_waiting_request__init
+                     (Sfmedir__V1__DropWaitingRequest         *message)
+{
+  static const Sfmedir__V1__DropWaitingRequest init_value = SFMEDIR__V1__DROP_WAITING_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__label_request__init
@@ -3794,7 +3812,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_description__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_description__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descriptors[8] =
 {
   {
     "target",
@@ -3856,19 +3874,59 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "study_uid",
+    210,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LabelChange, study_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "later_aliases",
+    211,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LabelChange, n_later_aliases),
+    offsetof(Sfmedir__V1__LabelChange, later_aliases),
+    &sfmedir__v1__patient_alias__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_waited",
+    212,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LabelChange, has_waited),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__label_change__field_indices_by_name[] = {
   4,   /* field[4] = claims */
+  7,   /* field[7] = has_waited */
   1,   /* field[1] = labels */
+  6,   /* field[6] = later_aliases */
   2,   /* field[2] = other_names */
+  5,   /* field[5] = study_uid */
   0,   /* field[0] = target */
   3,   /* field[3] = waits */
 };
-static const ProtobufCIntRange sfmedir__v1__label_change__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__label_change__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 160, 4 },
-  { 0, 5 }
+  { 210, 5 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor =
 {
@@ -3878,14 +3936,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor =
   "Sfmedir__V1__LabelChange",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LabelChange),
-  5,
+  8,
   sfmedir__v1__label_change__field_descriptors,
   sfmedir__v1__label_change__field_indices_by_name,
-  2,  sfmedir__v1__label_change__number_ranges,
+  3,  sfmedir__v1__label_change__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__label_change__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__waiting_part__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__waiting_part__field_descriptors[8] =
 {
   {
     "change",
@@ -3959,19 +4017,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__waiting_part__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_merge",
+    210,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingPart, is_merge),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "people",
+    211,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__WaitingPart, n_people),
+    offsetof(Sfmedir__V1__WaitingPart, people),
+    &sfmedir__v1__patient_alias__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__waiting_part__field_indices_by_name[] = {
   0,   /* field[0] = change */
   3,   /* field[3] = count */
+  6,   /* field[6] = is_merge */
   1,   /* field[1] = key */
   2,   /* field[2] = number */
+  7,   /* field[7] = people */
   5,   /* field[5] = position */
   4,   /* field[4] = received_at_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__waiting_part__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__waiting_part__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 210, 6 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__waiting_part__descriptor =
 {
@@ -3981,11 +4066,126 @@ const ProtobufCMessageDescriptor sfmedir__v1__waiting_part__descriptor =
   "Sfmedir__V1__WaitingPart",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WaitingPart),
-  6,
+  8,
   sfmedir__v1__waiting_part__field_descriptors,
   sfmedir__v1__waiting_part__field_indices_by_name,
-  1,  sfmedir__v1__waiting_part__number_ranges,
+  2,  sfmedir__v1__waiting_part__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__waiting_part__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__dismissed_report__field_descriptors[4] =
+{
+  {
+    "digest",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DismissedReport, digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mark",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DismissedReport, mark),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "person",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DismissedReport, person),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DismissedReport, removed),
+    &sfmedir__v1__report_edition__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__dismissed_report__field_indices_by_name[] = {
+  0,   /* field[0] = digest */
+  1,   /* field[1] = mark */
+  2,   /* field[2] = person */
+  3,   /* field[3] = removed */
+};
+static const ProtobufCIntRange sfmedir__v1__dismissed_report__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__dismissed_report__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DismissedReport",
+  "DismissedReport",
+  "Sfmedir__V1__DismissedReport",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DismissedReport),
+  4,
+  sfmedir__v1__dismissed_report__field_descriptors,
+  sfmedir__v1__dismissed_report__field_indices_by_name,
+  1,  sfmedir__v1__dismissed_report__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__dismissed_report__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__dismissed_reports__field_descriptors[1] =
+{
+  {
+    "reports",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DismissedReports, n_reports),
+    offsetof(Sfmedir__V1__DismissedReports, reports),
+    &sfmedir__v1__dismissed_report__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__dismissed_reports__field_indices_by_name[] = {
+  0,   /* field[0] = reports */
+};
+static const ProtobufCIntRange sfmedir__v1__dismissed_reports__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__dismissed_reports__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DismissedReports",
+  "DismissedReports",
+  "Sfmedir__V1__DismissedReports",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DismissedReports),
+  1,
+  sfmedir__v1__dismissed_reports__field_descriptors,
+  sfmedir__v1__dismissed_reports__field_indices_by_name,
+  1,  sfmedir__v1__dismissed_reports__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__dismissed_reports__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__kept_statements__field_descriptors[12] =
@@ -4169,7 +4369,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_statements__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_statements__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__waiting_report__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__waiting_report__field_descriptors[7] =
 {
   {
     "accession",
@@ -4219,17 +4419,57 @@ static const ProtobufCFieldDescriptor sfmedir__v1__waiting_report__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "id",
+    210,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingReport, id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_merge",
+    211,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingReport, is_merge),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reason",
+    212,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WaitingReport, reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__waiting_report__field_indices_by_name[] = {
   0,   /* field[0] = accession */
   3,   /* field[3] = expires_at_milliseconds */
+  4,   /* field[4] = id */
+  5,   /* field[5] = is_merge */
   1,   /* field[1] = patient_ids */
+  6,   /* field[6] = reason */
   2,   /* field[2] = received_at_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__waiting_report__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__waiting_report__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 210, 4 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__waiting_report__descriptor =
 {
@@ -4239,11 +4479,49 @@ const ProtobufCMessageDescriptor sfmedir__v1__waiting_report__descriptor =
   "Sfmedir__V1__WaitingReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WaitingReport),
-  4,
+  7,
   sfmedir__v1__waiting_report__field_descriptors,
   sfmedir__v1__waiting_report__field_indices_by_name,
-  1,  sfmedir__v1__waiting_report__number_ranges,
+  2,  sfmedir__v1__waiting_report__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__waiting_report__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__drop_waiting_request__field_descriptors[1] =
+{
+  {
+    "ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__DropWaitingRequest, n_ids),
+    offsetof(Sfmedir__V1__DropWaitingRequest, ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__drop_waiting_request__field_indices_by_name[] = {
+  0,   /* field[0] = ids */
+};
+static const ProtobufCIntRange sfmedir__v1__drop_waiting_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__drop_waiting_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DropWaitingRequest",
+  "DropWaitingRequest",
+  "Sfmedir__V1__DropWaitingRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DropWaitingRequest),
+  1,
+  sfmedir__v1__drop_waiting_request__field_descriptors,
+  sfmedir__v1__drop_waiting_request__field_indices_by_name,
+  1,  sfmedir__v1__drop_waiting_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__drop_waiting_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descriptors[4] =
@@ -8491,7 +8769,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__job_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__job_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[29] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[32] =
 {
   {
     "node",
@@ -8841,6 +9119,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "refused_reports",
+    210,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, refused_reports),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "overdue_reports",
+    211,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, overdue_reports),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_more_reports",
+    212,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, has_more_reports),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -8853,6 +9167,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   17,   /* field[17] = files_to_recode */
   21,   /* field[21] = findings */
   24,   /* field[24] = further_encoders */
+  31,   /* field[31] = has_more_reports */
   16,   /* field[16] = heads */
   28,   /* field[28] = heads_with_objectors */
   3,   /* field[3] = image_key_version */
@@ -8864,8 +9179,10 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   6,   /* field[6] = master */
   2,   /* field[2] = model_version */
   0,   /* field[0] = node */
+  30,   /* field[30] = overdue_reports */
   20,   /* field[20] = pixels */
   7,   /* field[7] = problem */
+  29,   /* field[29] = refused_reports */
   23,   /* field[23] = reports_to_embed */
   1,   /* field[1] = role */
   22,   /* field[22] = sentence_model */
@@ -8873,7 +9190,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   10,   /* field[10] = stored_files */
   26,   /* field[26] = studies_in_doubt */
 };
-static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[7 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[8 + 1] =
 {
   { 1, 0 },
   { 30, 19 },
@@ -8882,7 +9199,8 @@ static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[7 +
   { 50, 24 },
   { 140, 26 },
   { 145, 28 },
-  { 0, 29 }
+  { 210, 29 },
+  { 0, 32 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -8892,10 +9210,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  29,
+  32,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
-  7,  sfmedir__v1__node_status_reply__number_ranges,
+  8,  sfmedir__v1__node_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -9708,7 +10026,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__split_aliases__descriptor =
   sfmedir__v1__split_aliases__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[70] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[73] =
 {
   { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
   { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
@@ -9770,6 +10088,9 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "ReadReport", &sfmedir__v1__label__descriptor, &sfmedir__v1__report_text__descriptor },
   { "ReadDocument", &sfmedir__v1__document_header__descriptor, &sfmedir__v1__document_text__descriptor },
   { "ListWaitingReports", &sfmedir__v1__page_request__descriptor, &sfmedir__v1__waiting_report_page__descriptor },
+  { "ListTroubledReports", &sfmedir__v1__empty__descriptor, &sfmedir__v1__waiting_report_page__descriptor },
+  { "DropWaitingReports", &sfmedir__v1__drop_waiting_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "SendResults", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
   { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "PlanUndo", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
   { "Undo", &sfmedir__v1__undo_request__descriptor, &sfmedir__v1__history_reply__descriptor },
@@ -9788,20 +10109,21 @@ const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   30,        /* AnnouncePatients */
   53,        /* BeginLabelImport */
   3,        /* CheckBarred */
-  66,        /* CheckExclusions */
+  69,        /* CheckExclusions */
   1,        /* CheckFiles */
   2,        /* CheckInstances */
   18,        /* CheckPixels */
   6,        /* CheckSpool */
-  65,        /* CheckUploads */
+  68,        /* CheckUploads */
   4,        /* CompareStudies */
-  64,        /* CompleteID */
+  67,        /* CompleteID */
   44,        /* ConfirmDate */
   26,        /* ConfirmPatients */
   27,        /* ConfirmStudies */
-  68,        /* ContributeToHead */
+  71,        /* ContributeToHead */
   38,        /* DecideReview */
   5,        /* DoubtRefiled */
+  61,        /* DropWaitingReports */
   12,        /* ExportAttachments */
   49,        /* ExportHolds */
   10,        /* ExportKeptOut */
@@ -9813,32 +10135,33 @@ const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   7,        /* GetBucketLag */
   22,        /* GetPatients */
   19,        /* GetPixelStatus */
-  60,        /* History */
+  63,        /* History */
   14,        /* ImportAttachments */
   50,        /* ImportHold */
   11,        /* ImportKeptOut */
   42,        /* ImportRule */
   43,        /* ListDue */
-  63,        /* ListEntries */
+  66,        /* ListEntries */
   45,        /* ListHolds */
   21,        /* ListObjections */
   37,        /* ListReviewEvents */
   35,        /* ListReviewGroups */
   36,        /* ListReviewPictures */
   39,        /* ListRules */
+  60,        /* ListTroubledReports */
   59,        /* ListWaitingReports */
   23,        /* MergePatients */
   17,        /* Move */
   25,        /* MoveStudies */
-  69,        /* OwnerStatus */
+  72,        /* OwnerStatus */
   47,        /* PlaceHolds */
-  61,        /* PlanUndo */
+  64,        /* PlanUndo */
   31,        /* PreviewAnnouncements */
   52,        /* PreviewLabels */
   58,        /* ReadDocument */
   57,        /* ReadReport */
   34,        /* ReadWaitingStatements */
-  67,        /* RecordTraining */
+  70,        /* RecordTraining */
   33,        /* RejectAnnouncements */
   29,        /* RejectStatements */
   48,        /* ReleaseHold */
@@ -9846,11 +10169,12 @@ const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   41,        /* RemoveRule */
   54,        /* RenewLabelImport */
   9,        /* Restore */
+  62,        /* SendResults */
   51,        /* SetLabels */
   40,        /* SetRule */
   24,        /* SplitPatient */
   0,        /* Store */
-  62,        /* Undo */
+  65,        /* Undo */
   20         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
@@ -9860,7 +10184,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  70,
+  73,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

@@ -416,7 +416,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__label__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descriptors[13] =
 {
   {
     "id",
@@ -526,22 +526,75 @@ static const ProtobufCFieldDescriptor sfmedir__v1__report_edition__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "time_seconds",
+    210,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, time_seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sent_at_milliseconds",
+    211,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, sent_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mark",
+    212,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportEdition, mark),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "earlier_marks",
+    213,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ReportEdition, n_earlier_marks),
+    offsetof(Sfmedir__V1__ReportEdition, earlier_marks),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__report_edition__field_indices_by_name[] = {
   1,   /* field[1] = date */
+  12,   /* field[12] = earlier_marks */
   0,   /* field[0] = id */
   5,   /* field[5] = is_of_file */
   4,   /* field[4] = is_partial */
   7,   /* field[7] = language */
+  11,   /* field[11] = mark */
   3,   /* field[3] = replaces */
   6,   /* field[6] = sections */
   8,   /* field[8] = sender */
+  10,   /* field[10] = sent_at_milliseconds */
   2,   /* field[2] = status */
+  9,   /* field[9] = time_seconds */
 };
-static const ProtobufCIntRange sfmedir__v1__report_edition__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__report_edition__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 210, 9 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor =
 {
@@ -551,10 +604,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_edition__descriptor =
   "Sfmedir__V1__ReportEdition",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReportEdition),
-  9,
+  13,
   sfmedir__v1__report_edition__field_descriptors,
   sfmedir__v1__report_edition__field_indices_by_name,
-  1,  sfmedir__v1__report_edition__number_ranges,
+  2,  sfmedir__v1__report_edition__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__report_edition__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -88,7 +88,8 @@ private let englishSite = Mutex(
     "Small effusion. Edema, pneumothorax: none", "Pneumothorax\tno\nlarge effusion on the left",
     "Finding | Right | Left\nPneumothorax | no | no\nEffusion | no | yes",
     "Pneumothorax: no\nEffusion: left: no, right: yes", "No pneumothorax | Effusion",
-    "Pneumothorax [ ]\nEffusion [x]", "☐ Pneumothorax\n☒ Effusion", "[x] Effusion\n[ ] Pneumothorax",
+    "Pneumothorax [ ]\nEffusion [x]", "☐ Pneumothorax\n☒ Effusion",
+    "[x] Effusion\n[ ] Pneumothorax",
     "Impression: no\npneumothorax. Effusion.",
   ])
   func aFormDeniesOneFindingAndAffirmsAnother(report: String) {

@@ -121,7 +121,9 @@ import Testing
   }
 
   @Test func aMergeHasHistoryAndUndoAndAppliesOnce() async throws {
-    let studies = [try await fixture.study(1, of: emergency), try await fixture.study(2, of: .bernd)]
+    let studies = [
+      try await fixture.study(1, of: emergency), try await fixture.study(2, of: .bernd),
+    ]
     let own = studies.map(\.patientID)
     let merge = PatientAnnouncement.merge("ER-0815", into: .bernd)
     let reply = try await fixture.announce(merge)
@@ -203,7 +205,9 @@ import Testing
   }
 
   @Test func staffAreAskedAgainIfTheyHaveToldTwoApart() async throws {
-    let studies = [try await fixture.study(1, of: emergency), try await fixture.study(2, of: .bernd)]
+    let studies = [
+      try await fixture.study(1, of: emergency), try await fixture.study(2, of: .bernd),
+    ]
     let own = studies.map(\.patientID)
     try await fixture.decide(.confirm, own)
     #expect(try await fixture.announce(.merge("ER-0815", into: .bernd)).results == [.doubted])

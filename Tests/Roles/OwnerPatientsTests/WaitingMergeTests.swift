@@ -42,7 +42,9 @@ import Testing
       .merge("ER-0815", into: .bernd), .renumber("200", to: last, at: 2))
     #expect(reply.results == [.waiting, .waiting])
     var studies: [StoreReply] = []
-    for at in order { studies.append(try await fixture.study(at + 1, of: [emergency, .bernd, last][at])) }
+    for at in order {
+      studies.append(try await fixture.study(at + 1, of: [emergency, .bernd, last][at]))
+    }
     #expect(Set(try await fixture.parents(of: studies)).count == 1)
     #expect(try await fixture.names(of: studies[0]).first == "300 Brandt^Bernd")
     #expect(try await fixture.doubtful() == [])

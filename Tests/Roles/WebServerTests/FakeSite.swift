@@ -64,7 +64,9 @@ final class FakeSite: Sendable {
       }
       let dicom = entry.metadata?.dicom ?? DicomAttributes()
       let names = [dicom.accession, dicom.studyUid, dicom.seriesUid]
-      return (filter.patients.isEmpty || entry.findingPatientIDs.contains(where: filter.patients.contains))
+      return
+        (filter.patients.isEmpty
+        || entry.findingPatientIDs.contains(where: filter.patients.contains))
         && (filter.names.isEmpty || names.contains(where: filter.names.contains))
     }
     return ListSeriesReply(

@@ -56,8 +56,11 @@ typedef struct Sfmedir__V1__PatientDay Sfmedir__V1__PatientDay;
 typedef struct Sfmedir__V1__PatientDescription Sfmedir__V1__PatientDescription;
 typedef struct Sfmedir__V1__LabelChange Sfmedir__V1__LabelChange;
 typedef struct Sfmedir__V1__WaitingPart Sfmedir__V1__WaitingPart;
+typedef struct Sfmedir__V1__DismissedReport Sfmedir__V1__DismissedReport;
+typedef struct Sfmedir__V1__DismissedReports Sfmedir__V1__DismissedReports;
 typedef struct Sfmedir__V1__KeptStatements Sfmedir__V1__KeptStatements;
 typedef struct Sfmedir__V1__WaitingReport Sfmedir__V1__WaitingReport;
+typedef struct Sfmedir__V1__DropWaitingRequest Sfmedir__V1__DropWaitingRequest;
 typedef struct Sfmedir__V1__LabelRequest Sfmedir__V1__LabelRequest;
 typedef struct Sfmedir__V1__ImportTicket Sfmedir__V1__ImportTicket;
 typedef struct Sfmedir__V1__OpenImport Sfmedir__V1__OpenImport;
@@ -1231,20 +1234,33 @@ struct  Sfmedir__V1__LabelChange
    */
   size_t n_claims;
   Sfmedir__V1__CaseClaim **claims;
+  /*
+   * For a result: its study, if the accession number does not find it.
+   */
+  char *study_uid;
+  /*
+   * For a result: the values that the hospital has announced for its patient since; at most 16.
+   */
+  size_t n_later_aliases;
+  Sfmedir__V1__PatientAlias **later_aliases;
+  /*
+   * For a result: whether it has waited in another cluster, and so waits even if it does not fit.
+   */
+  protobuf_c_boolean has_waited;
 };
 #define SFMEDIR__V1__LABEL_CHANGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_change__descriptor) \
-    , NULL, 0,NULL, 0,NULL, 0, 0,NULL }
+    , NULL, 0,NULL, 0,NULL, 0, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL, 0 }
 
 
 /*
- * One part of a change that waits for its study (docs/formats/rows.md#waiting-reports).
+ * One part of a message that waits for its pictures (docs/formats/rows.md#waiting-reports).
  */
 struct  Sfmedir__V1__WaitingPart
 {
   ProtobufCMessage base;
   /*
-   * A piece of the encoded LabelChange.
+   * A piece of the encoded LabelChange, or of a merge.
    */
   ProtobufCBinaryData change;
   /*
@@ -1264,10 +1280,62 @@ struct  Sfmedir__V1__WaitingPart
    * The position of the change in its request.
    */
   uint32_t position;
+  /*
+   * Whether the pieces are of a PatientAnnouncement.
+   */
+  protobuf_c_boolean is_merge;
+  /*
+   * In the first part: the people of a merge, or the later aliases of a result's patient.
+   */
+  size_t n_people;
+  Sfmedir__V1__PatientAlias **people;
 };
 #define SFMEDIR__V1__WAITING_PART__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__waiting_part__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, 0, 0, 0, 0,NULL }
+
+
+/*
+ * A version of a report that a person has undone or removed.
+ */
+struct  Sfmedir__V1__DismissedReport
+{
+  ProtobufCMessage base;
+  /*
+   * A keyed hash of its label.
+   */
+  ProtobufCBinaryData digest;
+  /*
+   * As in ReportEdition.
+   */
+  ProtobufCBinaryData mark;
+  char *person;
+  /*
+   * After a removal: the version, which keeps earlier ones out too.
+   */
+  Sfmedir__V1__ReportEdition *removed;
+};
+#define SFMEDIR__V1__DISMISSED_REPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dismissed_report__descriptor) \
+    , {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, NULL }
+
+
+/*
+ * The value of a typed row that keeps a sender's resend from bringing reports back
+ * (docs/formats/rows.md#dismissed-reports).
+ */
+struct  Sfmedir__V1__DismissedReports
+{
+  ProtobufCMessage base;
+  /*
+   * The latest 32.
+   */
+  size_t n_reports;
+  Sfmedir__V1__DismissedReport **reports;
+};
+#define SFMEDIR__V1__DISMISSED_REPORTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dismissed_reports__descriptor) \
+    , 0,NULL }
 
 
 /*
@@ -1323,20 +1391,49 @@ struct  Sfmedir__V1__KeptStatements
 
 
 /*
- * A report that waits for its study.
+ * A result or a merge that waits for its pictures.
  */
 struct  Sfmedir__V1__WaitingReport
 {
   ProtobufCMessage base;
+  /*
+   * The accession number, or else the Study Instance UID. A merge has none.
+   */
   char *accession;
   size_t n_patient_ids;
   char **patient_ids;
   uint64_t received_at_milliseconds;
+  /*
+   * When it is dropped, or 0 if only a person drops it.
+   */
   uint64_t expires_at_milliseconds;
+  ProtobufCBinaryData id;
+  protobuf_c_boolean is_merge;
+  /*
+   * Why it needs a person, or empty if it only waits.
+   */
+  char *reason;
 };
 #define SFMEDIR__V1__WAITING_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__waiting_report__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0,NULL, 0, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A request to drop waiting results and merges.
+ */
+struct  Sfmedir__V1__DropWaitingRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The ids of WaitingReport; at most 1000.
+   */
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
+};
+#define SFMEDIR__V1__DROP_WAITING_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__drop_waiting_request__descriptor) \
+    , 0,NULL }
 
 
 /*
@@ -2862,10 +2959,22 @@ struct  Sfmedir__V1__NodeStatusReply
    */
   size_t n_heads_with_objectors;
   char **heads_with_objectors;
+  /*
+   * The number of waiting results that do not fit the pictures that have come; only from an owner.
+   */
+  uint32_t refused_reports;
+  /*
+   * The number of messages whose pictures have not come in time.
+   */
+  uint32_t overdue_reports;
+  /*
+   * Whether these two numbers are only lower bounds.
+   */
+  protobuf_c_boolean has_more_reports;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0 }
 
 
 /*
@@ -3215,12 +3324,21 @@ void   sfmedir__v1__label_change__init
 /* Sfmedir__V1__WaitingPart methods */
 void   sfmedir__v1__waiting_part__init
                      (Sfmedir__V1__WaitingPart         *message);
+/* Sfmedir__V1__DismissedReport methods */
+void   sfmedir__v1__dismissed_report__init
+                     (Sfmedir__V1__DismissedReport         *message);
+/* Sfmedir__V1__DismissedReports methods */
+void   sfmedir__v1__dismissed_reports__init
+                     (Sfmedir__V1__DismissedReports         *message);
 /* Sfmedir__V1__KeptStatements methods */
 void   sfmedir__v1__kept_statements__init
                      (Sfmedir__V1__KeptStatements         *message);
 /* Sfmedir__V1__WaitingReport methods */
 void   sfmedir__v1__waiting_report__init
                      (Sfmedir__V1__WaitingReport         *message);
+/* Sfmedir__V1__DropWaitingRequest methods */
+void   sfmedir__v1__drop_waiting_request__init
+                     (Sfmedir__V1__DropWaitingRequest         *message);
 /* Sfmedir__V1__LabelRequest methods */
 void   sfmedir__v1__label_request__init
                      (Sfmedir__V1__LabelRequest         *message);
@@ -3453,8 +3571,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__patient_day__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__patient_description__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_part__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__dismissed_report__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__dismissed_reports__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__kept_statements__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__waiting_report__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__drop_waiting_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__import_ticket__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__open_import__descriptor;

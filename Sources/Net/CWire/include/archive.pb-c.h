@@ -311,10 +311,27 @@ struct  Sfmedir__V1__ReportEdition
    * The administrator's name for the system that has sent the report, or empty.
    */
   char *sender;
+  /*
+   * `date` in seconds since 1970 if the source states its zone, or 0.
+   */
+  uint64_t time_seconds;
+  /*
+   * When its message was sent, in milliseconds since 1970, or 0. It orders versions of one date.
+   */
+  uint64_t sent_at_milliseconds;
+  /*
+   * 8 bytes that are equal for a message and its resend. Formats 1 and 2 have none.
+   */
+  ProtobufCBinaryData mark;
+  /*
+   * The marks of the last 8 versions that this one replaces.
+   */
+  size_t n_earlier_marks;
+  ProtobufCBinaryData *earlier_marks;
 };
 #define SFMEDIR__V1__REPORT_EDITION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_edition__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED, 0,NULL, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__REPORT_STATUS__REPORT_STATUS_UNSPECIFIED, 0,NULL, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0,NULL }
 
 
 /*

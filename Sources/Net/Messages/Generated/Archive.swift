@@ -124,12 +124,18 @@ public struct ReportEdition: WireMessage, Equatable {
   public var sections: [ReportSection] = []
   public var language: String = ""
   public var sender: String = ""
+  public var timeSeconds: UInt64 = 0
+  public var sentAtMilliseconds: UInt64 = 0
+  public var mark: [UInt8] = []
+  public var earlierMarks: [[UInt8]] = []
 
   public init() {}
   public init(
     id: String = "", date: String = "", status: ReportStatus = ReportStatus(rawValue: 0),
     replaces: [String] = [], isPartial: Bool = false, isOfFile: Bool = false,
-    sections: [ReportSection] = [], language: String = "", sender: String = ""
+    sections: [ReportSection] = [], language: String = "", sender: String = "",
+    timeSeconds: UInt64 = 0, sentAtMilliseconds: UInt64 = 0, mark: [UInt8] = [],
+    earlierMarks: [[UInt8]] = []
   ) {
     self.id = id
     self.date = date
@@ -140,6 +146,10 @@ public struct ReportEdition: WireMessage, Equatable {
     self.sections = sections
     self.language = language
     self.sender = sender
+    self.timeSeconds = timeSeconds
+    self.sentAtMilliseconds = sentAtMilliseconds
+    self.mark = mark
+    self.earlierMarks = earlierMarks
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportEdition>) { sfmedir__v1__report_edition__init(c) }
@@ -153,6 +163,10 @@ public struct ReportEdition: WireMessage, Equatable {
     try a.copy(&sections, &c.sections, &c.n_sections)
     try a.copy(&language, &c.language)
     try a.copy(&sender, &c.sender)
+    try a.copy(&timeSeconds, &c.time_seconds)
+    try a.copy(&sentAtMilliseconds, &c.sent_at_milliseconds)
+    try a.copy(&mark, &c.mark)
+    try a.copy(&earlierMarks, &c.earlier_marks, &c.n_earlier_marks)
   }
 }
 

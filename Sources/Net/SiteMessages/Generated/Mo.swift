@@ -1054,17 +1054,24 @@ public struct LabelChange: WireMessage, Equatable {
   public var otherNames: [SubjectTarget] = []
   public var waits: Bool = false
   public var claims: [CaseClaim] = []
+  public var studyUid: String = ""
+  public var laterAliases: [PatientAlias] = []
+  public var hasWaited: Bool = false
 
   public init() {}
   public init(
     target: SubjectTarget? = nil, labels: [Label] = [], otherNames: [SubjectTarget] = [],
-    waits: Bool = false, claims: [CaseClaim] = []
+    waits: Bool = false, claims: [CaseClaim] = [], studyUid: String = "",
+    laterAliases: [PatientAlias] = [], hasWaited: Bool = false
   ) {
     self.target = target
     self.labels = labels
     self.otherNames = otherNames
     self.waits = waits
     self.claims = claims
+    self.studyUid = studyUid
+    self.laterAliases = laterAliases
+    self.hasWaited = hasWaited
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelChange>) { sfmedir__v1__label_change__init(c) }
@@ -1074,6 +1081,9 @@ public struct LabelChange: WireMessage, Equatable {
     try a.copy(&otherNames, &c.other_names, &c.n_other_names)
     try a.copy(&waits, &c.waits)
     try a.copy(&claims, &c.claims, &c.n_claims)
+    try a.copy(&studyUid, &c.study_uid)
+    try a.copy(&laterAliases, &c.later_aliases, &c.n_later_aliases)
+    try a.copy(&hasWaited, &c.has_waited)
   }
 }
 
@@ -1084,11 +1094,14 @@ public struct WaitingPart: WireMessage, Equatable {
   public var count: UInt32 = 0
   public var receivedAtMilliseconds: UInt64 = 0
   public var position: UInt32 = 0
+  public var isMerge: Bool = false
+  public var people: [PatientAlias] = []
 
   public init() {}
   public init(
     change: [UInt8] = [], key: [UInt8] = [], number: UInt32 = 0, count: UInt32 = 0,
-    receivedAtMilliseconds: UInt64 = 0, position: UInt32 = 0
+    receivedAtMilliseconds: UInt64 = 0, position: UInt32 = 0, isMerge: Bool = false,
+    people: [PatientAlias] = []
   ) {
     self.change = change
     self.key = key
@@ -1096,6 +1109,8 @@ public struct WaitingPart: WireMessage, Equatable {
     self.count = count
     self.receivedAtMilliseconds = receivedAtMilliseconds
     self.position = position
+    self.isMerge = isMerge
+    self.people = people
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WaitingPart>) { sfmedir__v1__waiting_part__init(c) }
@@ -1106,6 +1121,49 @@ public struct WaitingPart: WireMessage, Equatable {
     try a.copy(&count, &c.count)
     try a.copy(&receivedAtMilliseconds, &c.received_at_milliseconds)
     try a.copy(&position, &c.position)
+    try a.copy(&isMerge, &c.is_merge)
+    try a.copy(&people, &c.people, &c.n_people)
+  }
+}
+
+public struct DismissedReport: WireMessage, Equatable {
+  public var digest: [UInt8] = []
+  public var mark: [UInt8] = []
+  public var person: String = ""
+  public var removed: ReportEdition?
+
+  public init() {}
+  public init(
+    digest: [UInt8] = [], mark: [UInt8] = [], person: String = "", removed: ReportEdition? = nil
+  ) {
+    self.digest = digest
+    self.mark = mark
+    self.person = person
+    self.removed = removed
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DismissedReport>) { sfmedir__v1__dismissed_report__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DismissedReport, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&digest, &c.digest)
+    try a.copy(&mark, &c.mark)
+    try a.copy(&person, &c.person)
+    try a.copy(&removed, &c.removed)
+  }
+}
+
+public struct DismissedReports: WireMessage, Equatable {
+  public var reports: [DismissedReport] = []
+
+  public init() {}
+  public init(
+    reports: [DismissedReport] = []
+  ) {
+    self.reports = reports
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DismissedReports>) { sfmedir__v1__dismissed_reports__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DismissedReports, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&reports, &c.reports, &c.n_reports)
   }
 }
 
@@ -1177,16 +1235,22 @@ public struct WaitingReport: WireMessage, Equatable {
   public var patientIDs: [String] = []
   public var receivedAtMilliseconds: UInt64 = 0
   public var expiresAtMilliseconds: UInt64 = 0
+  public var id: [UInt8] = []
+  public var isMerge: Bool = false
+  public var reason: String = ""
 
   public init() {}
   public init(
     accession: String = "", patientIDs: [String] = [], receivedAtMilliseconds: UInt64 = 0,
-    expiresAtMilliseconds: UInt64 = 0
+    expiresAtMilliseconds: UInt64 = 0, id: [UInt8] = [], isMerge: Bool = false, reason: String = ""
   ) {
     self.accession = accession
     self.patientIDs = patientIDs
     self.receivedAtMilliseconds = receivedAtMilliseconds
     self.expiresAtMilliseconds = expiresAtMilliseconds
+    self.id = id
+    self.isMerge = isMerge
+    self.reason = reason
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WaitingReport>) { sfmedir__v1__waiting_report__init(c) }
@@ -1195,6 +1259,25 @@ public struct WaitingReport: WireMessage, Equatable {
     try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
     try a.copy(&receivedAtMilliseconds, &c.received_at_milliseconds)
     try a.copy(&expiresAtMilliseconds, &c.expires_at_milliseconds)
+    try a.copy(&id, &c.id)
+    try a.copy(&isMerge, &c.is_merge)
+    try a.copy(&reason, &c.reason)
+  }
+}
+
+public struct DropWaitingRequest: WireMessage, Equatable {
+  public var ids: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    ids: [[UInt8]] = []
+  ) {
+    self.ids = ids
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DropWaitingRequest>) { sfmedir__v1__drop_waiting_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DropWaitingRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&ids, &c.ids, &c.n_ids)
   }
 }
 
@@ -2736,6 +2819,9 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var studiesInDoubt: UInt64 = 0
   public var doubtsProblem: String = ""
   public var headsWithObjectors: [String] = []
+  public var refusedReports: UInt32 = 0
+  public var overdueReports: UInt32 = 0
+  public var hasMoreReports: Bool = false
 
   public init() {}
   public init(
@@ -2747,7 +2833,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     filesToRecode: UInt64 = 0, encoderProblem: String = "", seriesToDerive: UInt64 = 0,
     pixels: PixelStatus? = nil, findings: FindingsReply? = nil, sentenceModel: String = "",
     reportsToEmbed: UInt64 = 0, furtherEncoders: [EncoderStatus] = [], jobs: [JobStatus] = [],
-    studiesInDoubt: UInt64 = 0, doubtsProblem: String = "", headsWithObjectors: [String] = []
+    studiesInDoubt: UInt64 = 0, doubtsProblem: String = "", headsWithObjectors: [String] = [],
+    refusedReports: UInt32 = 0, overdueReports: UInt32 = 0, hasMoreReports: Bool = false
   ) {
     self.node = node
     self.role = role
@@ -2778,6 +2865,9 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.studiesInDoubt = studiesInDoubt
     self.doubtsProblem = doubtsProblem
     self.headsWithObjectors = headsWithObjectors
+    self.refusedReports = refusedReports
+    self.overdueReports = overdueReports
+    self.hasMoreReports = hasMoreReports
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -2811,6 +2901,9 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&studiesInDoubt, &c.studies_in_doubt)
     try a.copy(&doubtsProblem, &c.doubts_problem)
     try a.copy(&headsWithObjectors, &c.heads_with_objectors, &c.n_heads_with_objectors)
+    try a.copy(&refusedReports, &c.refused_reports)
+    try a.copy(&overdueReports, &c.overdue_reports)
+    try a.copy(&hasMoreReports, &c.has_more_reports)
   }
 }
 
@@ -3157,6 +3250,12 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/ReadDocument", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let listWaitingReports = Method<PageRequest, WaitingReportPage>(
     "sfmedir.v1.ImageOwner/ListWaitingReports", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let listTroubledReports = Method<Empty, WaitingReportPage>(
+    "sfmedir.v1.ImageOwner/ListTroubledReports", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let dropWaitingReports = Method<DropWaitingRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/DropWaitingReports", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let sendResults = Method<LabelRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/SendResults", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let history = Method<ChangeSelection, HistoryReply>(
     "sfmedir.v1.ImageOwner/History", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let planUndo = Method<ChangeSelection, HistoryReply>(

@@ -79,7 +79,8 @@ struct DisplayRequest {
       .map { String($0).withoutOuterBlanks }.filter { !$0.isEmpty && seen.insert($0).inserted }
     guard values.count <= maximumValues, values.allSatisfy({ $0.utf8.count <= maximumValueBytes })
     else {
-      throw Problem(400, "'\(name)' may have \(maximumValues) values of \(maximumValueBytes) bytes.")
+      throw Problem(
+        400, "'\(name)' may have \(maximumValues) values of \(maximumValueBytes) bytes.")
     }
     return values
   }
@@ -95,7 +96,8 @@ struct DisplayRequest {
     }
     let rest = text.dropFirst(text.dropFirst(4).first?.isNumber == true ? 8 : 10)
     let clock = rest.drop { $0 == "T" }.prefix { $0.isASCII && $0.isNumber || $0 == ":" }
-    return padded(day.text + (text.last == "Z" ? "" : String(clock.filter(\.isNumber))), with: padding)
+    return padded(
+      day.text + (text.last == "Z" ? "" : String(clock.filter(\.isNumber))), with: padding)
   }
 
   private static func padded(_ time: String, with digit: Character) -> String {
