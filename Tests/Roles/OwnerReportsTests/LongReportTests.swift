@@ -95,7 +95,7 @@ import Testing
   }
 
   @Test func aDocumentThatCannotBeReadMakesItsReportPartial() async throws {
-    let call = try await fixture.channel.open(
+    let call = try await fixture.client.open(
       ImageOwnerMethods.readDocument, CallOptions(timeout: .seconds(300)))
     try await call.send(DocumentHeader(sizeBytes: 5))
     try await call.send(bulk: Array("%PDF-".utf8))
