@@ -44,6 +44,9 @@ struct AnnouncementCall {
         let (outcomes, undoDays) = try await call.commitPart(from: reply.outcomes.count)
         reply.outcomes += outcomes
         reply.undoDays = max(reply.undoDays, undoDays)
+        if isPreview { continue }
+        let routine = outcomes.count { $0.result == .ignored || $0.result == .unchanged }
+        owner.noteRoutine(messages: routine, context)
         let changed = outcomes.filter { $0.result == .applied || $0.result == .doubted }
         context.audit(files: changed.flatMap(\.patientIDs))
       } catch let spoiled as SpoiledDraft {

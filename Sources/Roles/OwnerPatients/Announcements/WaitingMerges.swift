@@ -27,7 +27,7 @@ struct WaitingMerges: Sendable {
     let job = Job(
       "waiting merges", backlog: JobBacklog(settling: .seconds(1)), batchSize: Self.namesAtOnce,
       retries: JobRetries(raisesAlert: true), search: search
-    ) { try await deliver($0.items) }
+    ) { try await deliver($0.items, .background()) }
     return job.woken(by: owner.commits) { commit in
       let ids = commit.rows.flatMap { $0.value(PatientRecord.self)?.patientIDs ?? [] }
       let naming = try? owner.naming
@@ -38,8 +38,8 @@ struct WaitingMerges: Sendable {
   }
 
   /// Delivers the merges under these ids and tokens whose patients are stored, the earliest first.
-  func deliver(_ names: [[UInt8]]) async throws {
-    let draft = try Draft(at: owner, .background())
+  func deliver(_ names: [[UInt8]], _ context: CallContext) async throws {
+    let draft = try Draft(at: owner, context)
     let all = try await WaitingRoom(draft).messages(under: names).compactMap { message in
       message.merge?.announcement.map { (row: message.rows[0], announcement: $0) }
     }
@@ -50,7 +50,7 @@ struct WaitingMerges: Sendable {
     }
     for (row, _) in due {
       // The undo of the command that has brought the merge takes it back.
-      let committer = Committer(.identify, id: draft[row].command, at: owner, .background())
+      let committer = Committer(.identify, id: draft[row].command, at: owner, context)
       do {
         try await change(row, by: committer, apply)
       } catch let refusal as RPCError where refusal.refusesAnnouncement {
@@ -98,7 +98,8 @@ struct WaitingMergeRule: CommitRule {
     let ids = Set(draft.changes.flatMap { $0.value(PatientRecord.self)?.patientIDs ?? [] })
     let due = merges.filter { $0.people.contains { ids.contains($0.id) } }
     if due.isEmpty { return }
-    try await WaitingMerges(owner: draft.owner).deliver(due.map { $0.rows[0].id })
+    try await WaitingMerges(owner: draft.owner)
+      .deliver(due.map { $0.rows[0].id }, committer.unattended.context)
   }
 }
 
