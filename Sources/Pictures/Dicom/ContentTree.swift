@@ -53,10 +53,11 @@ struct ContentTree {
     var before: [String] = []
     var after: [String] = []
     var rest: [DataSet] = []
+    let isSection = heading != nil && item.value == nil
     for child in children {
       if Self.attributes.contains(child.nameCode), let value = child.value {
         before += child.items(.content).filter(\.modifiesConcept).compactMap(\.value) + [value]
-      } else if let answer = answer(in: child) {
+      } else if !isSection, let answer = answer(in: child) {
         after.append(answer)
       } else {
         rest.append(child)
@@ -106,6 +107,7 @@ struct ContentTree {
 
   /// Returns what an item says about the presence of its parent, or nil if it says something else.
   private func answer(in item: DataSet) -> String? {
+    guard SectionRole(code: item.nameCode) == nil else { return nil }
     guard let value = item.value?.lowercased(), item.items(.measuredValue).isEmpty,
       item.nameCode != Self.language, item.string(.relationship)?.hasSuffix("CONTEXT") != true
     else { return nil }

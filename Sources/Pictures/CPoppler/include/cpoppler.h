@@ -18,7 +18,7 @@ void sfmedir_pdf_prepare(void);
 /// The listing has these lines:
 /// - `partial`: a page shows more than its text, such as a scan, or the listing is cut.
 /// - `page`: a page begins.
-/// - `word LEFT TOP RIGHT BOTTOM TEXT`: a word in reading order, with its edges in tenths of points.
+/// - `word LEFT TOP RIGHT BOTTOM TEXT`: a word in reading order, with edges in tenths of points.
 /// - `line TEXT`: text that stands in no row, because it is turned or runs from right to left.
 size_t sfmedir_pdf_text(const uint8_t *file, size_t size, uint16_t *text, size_t capacity);
 

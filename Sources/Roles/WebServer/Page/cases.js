@@ -32,7 +32,8 @@ export const quotes = ({ clauses = [], verdicts = [] }) =>
 const REPORT_TITLES = { preliminary: "Preliminary report (draft)", corrected: "Corrected report" };
 
 // Each report of a case with its status, its date and its sections. `none` stands for no report.
-export function reportBlocks({ report, reports = [] }, none = "") {
+export function reportBlocks(found, none = "") {
+  const { report, reports = [] } = found;
   if (!reports.length) return [h("h3", "Report"), h("p.report", report || h("span.muted", none))];
   return reports.map(({ status, date, partial, sections }) => [
     h("h3", REPORT_TITLES[status] ?? "Report"),
