@@ -167,25 +167,6 @@ public final class WordReader {
     }
   }
 
-  /// Returns the sections of a report: those of its record, and where that states no role, those
-  /// that its headings begin.
-  public func sections(of report: SectionedReport) -> [SectionedReport.Section] {
-    let passage = parts(of: report)[0].passage
-    var stated: SectionRole?
-    let found = Sentences(passage: passage).all().compactMap {
-      sentence -> SectionedReport.Section? in
-      let start = sentence.lowerBound
-      if let role = passage.roles[start] { stated = role }
-      let heading = stated == nil ? Outline(passage: passage).heading(at: start) : nil
-      return heading.map {
-        SectionedReport.Section(role: $0.role, start: passage.words[start].range.lowerBound)
-      }
-    }
-    let starts = Set(found.map(\.start))
-    return (report.sections.filter { !starts.contains($0.start) } + found)
-      .sorted { $0.start < $1.start }
-  }
-
   /// Returns the sides of the body that a text names in any language.
   public func sides(in text: String) -> Affirmation.Sides {
     readings(of: text).reduce(into: []) {

@@ -140,15 +140,6 @@ private let englishSite = Mutex(
     expect(.unmentioned, in: report)
   }
 
-  @Test func headingsDivideOnlyTheSectionsWithoutARole() {
-    let report = SectionedReport(
-      "Findings: mass\nTechnique: CT\nImpression: none",
-      sections: [.init(role: .history, start: 0), .init(role: nil, start: 15)])
-    let sections = englishSite.withLock { $0.sections(of: report) }
-    #expect(sections.map(\.role) == [.history, .technique, .impression])
-    #expect(sections.map(\.start) == [0, 15, 29])
-  }
-
   @Test func aSentenceThatMayBelongToTheHistoryIsSuspected() {
     expect(.suspected, in: "History: Cough. Pneumothorax.\nThe lungs are clear.")
   }
