@@ -15,6 +15,7 @@ import Words
     let report = SectionedReport(text: label.value, edition: label.edition)
     let reader = FindingReader(
       ["pneumonia", "fracture", "pneumothorax"].map { FindingDefinition(name: $0, words: $0) })
-    #expect(reader.verdicts(on: [0, 1, 2], in: [report]) == [.unmentioned, .unmentioned, .affirmed])
+    #expect(
+      reader.verdicts(on: [0, 1, 2], in: [report]) == [.unmentioned, .unmentioned, .affirmed])
   }
 }
