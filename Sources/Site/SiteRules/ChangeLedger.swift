@@ -29,6 +29,10 @@ extension ChangeTally {
   /// Whether anything but routine work is counted.
   package var hasChanges: Bool { CountedChange.allCases.contains { self[$0] > 0 } }
 
+  package static func + (one: ChangeTally, other: ChangeTally) -> ChangeTally {
+    one.combined(with: other) { $0 + $1 }
+  }
+
   fileprivate func combined(with other: ChangeTally, by combine: (UInt64, UInt64) -> UInt64)
     -> ChangeTally
   {
@@ -87,7 +91,7 @@ extension ChangeAccount {
       closeDay()
       self.day = day
     }
-    today = tally.combined(with: today ?? ChangeTally(), by: +)
+    today = tally + (today ?? ChangeTally())
     let reached = CountedChange.allCases.filter { tally[$0] > 0 && count(of: $0) >= bound(of: $0) }
     if !reached.isEmpty { isExcessive = true }
     return reached
@@ -125,8 +129,6 @@ extension ChangeLedger: TypedValue {
   package static let allSenders = "*"
   /// The number of daily limits that all senders of a gateway have together.
   package static let limitsOfAllSenders: UInt64 = 4
-  /// An upper bound for the size of the row.
-  package static let maximumBytes = 28 << 10
   private static let maximumAccounts = 32
 
   /// Adds changes to the account of a sender, and to that of all senders. Returns these accounts in

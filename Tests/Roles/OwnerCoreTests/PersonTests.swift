@@ -202,10 +202,17 @@ import Testing
     try await fixture.store(slice(1, [.birthDate: "19580714"]))
     try await fixture.store(slice(1, [.birthDate: "19580714", .accession: "B"]))
     #expect(alarms == [])
-    try await fixture.called(by: .gateway, "pacs-1").store(slice(1, correction))
+    try await fixture.called(by: .uploader, "bob").store(slice(1, correction))
     #expect(alarms == ["patient changed"])
     try await fixture.undo(#require(await fixture.history().last).command)
     #expect(alarms == ["patient changed", "patient changed"])
+  }
+
+  @Test(arguments: [[DicomTag.patientID: "P-2"], [.birthDate: "19911120"]])
+  func aCorrectionFromAPACSRaisesNoAlarm(correction: [DicomTag: String]) async throws {
+    try await fixture.store(slice(1, [.birthDate: "19580714"]))
+    let reply = try await fixture.called(by: .gateway, "pacs-1").store(slice(1, correction))
+    #expect(reply.removedIDs.count == 1 && alarms.isEmpty)
   }
 
   @Test func onlyALabelThatTakesAPictureFromItsPatientRaisesAnAlarm() async throws {

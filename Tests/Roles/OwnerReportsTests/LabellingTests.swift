@@ -162,17 +162,16 @@ import Testing
     #expect(fixture.master.requests(MasterCloudMethods.commit).map(\.rows.count) == [1])
   }
 
-  @Test func aThousandChangesTakeFewCallsRaiseAnAlarmAndHaveOneUndo() async throws {
+  @Test func aThousandNewLabelsTakeFewCallsRaiseNoAlarmAndHaveOneUndo() async throws {
     let ids = try await fixture.store(all: (1...1000).map { slice($0).file() }).map(\.fileID)
     let changes = ids.map {
       LabelChange(target: .init(name: .id($0)), labels: .init(["diagnosis": "C71"]))
     }
-    #expect(fixture.network.audit.alarms.isEmpty)
     let before = fixture.master.allCalls
     let reply = try await fixture.ask(ImageOwnerMethods.setLabels, .init(changes: changes))
     #expect(reply.outcomes.count(where: \.changed) == 1000)
     #expect(fixture.master.allCalls - before <= 4)
-    #expect(fixture.network.audit.alarms.map(\.action) == ["mass change"])
+    #expect(fixture.network.audit.alarms.isEmpty)
     #expect(try await fixture.undo(reply.command).entries.count == 1000)
     #expect(try await fixture.pages(.init()).joined().count { $0.metadata?.labels == [] } == 1000)
   }

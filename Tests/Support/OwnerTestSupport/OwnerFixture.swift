@@ -71,6 +71,13 @@ package struct OwnerFixture: Sendable {
     return other
   }
 
+  /// The same owner for the gateway "pacs-1", which passes on the messages of an HL7 sender.
+  package func called(forSender sender: String) throws -> OwnerFixture {
+    var other = try called(by: .gateway, "pacs-1")
+    other.options.metadata = [MetadataEntry(key: Attribution.senderKey, value: Array(sender.utf8))]
+    return other
+  }
+
   package func called(by roles: Set<Role>, _ name: String) throws -> OwnerFixture {
     let person = try #require(Identity(cluster: owner.identity.cluster, roles: roles, node: name))
     var other = self

@@ -52,6 +52,11 @@ class Intruder:
             one.PatientID = self.name
         self._store_all(self._slices)
 
+    def change_each_patient(self):
+        for one in self._slices:
+            one.PatientID += "-2"
+        self._store_all(self._slices)
+
     def reject(self, reason=BAD_QUALITY):
         self._store_all([_rejection_note(slices, reason) for slices in self._series])
 

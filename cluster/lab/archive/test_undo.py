@@ -88,10 +88,18 @@ def test_a_token_changes_25_series(lab, sites, few_files, way):
 
 
 @pytest.mark.parametrize("who, way", [
-    (who, way) for who, kind in INTRUDERS.items() for way in (*kind.WAYS, "all_ways")])
+    (who, way) for who, kind in INTRUDERS.items() for way in (*kind.WAYS, "all_ways")
+    if (who, way) != ("gateway", "change_patient")])
 def test_one_undo_restores_1000_files(lab, sites, many_files, who, way):
     intruder = INTRUDERS[who](lab, sites, many_files.series)
     _expect_restored(many_files, _change_and_undo(sites, many_files, intruder, way))
+
+
+def test_a_pacs_gives_300_patients_another_id(lab, shared_lab, sites):
+    """The corrections of a PACS count by patients, and fewer ones are routine."""
+    cohort = Cohort(shared_lab, sites, series=300, slices=1)
+    pacs = InfectedPacs(lab, sites, cohort.series)
+    _expect_restored(cohort, _change_and_undo(sites, cohort, pacs, "change_each_patient"))
 
 
 def test_false_objections_for_1000_files_need_a_release(lab, sites, many_files):

@@ -146,6 +146,9 @@ def test_status_and_health_name_unsafe_files_and_a_changed_patient(lab):
     assert site.run("status")[1][-1]["not_yet_safe_files"] == 1
     site.cluster.dev("up", "--restart", "mo-1")
     site.gateway.drain()
+    assert site.cluster.command("status", "--wait", 120)[-1]["not_yet_safe_files"] == 0
+
+    site.upload([changed(one, PatientID="RIGHT-2")])
     code, lines, _ = site.run("status")
     assert code == 1 and "patient changed" in [line.get("action") for line in lines]
     wait_for("the alarm in Health", lambda: "patient changed" in str(health()["daemons"]))

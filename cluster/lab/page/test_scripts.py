@@ -78,7 +78,6 @@ def test_python_finds_blood_cells_as_well_as_the_benchmark(options, encoder, new
     labels = train.rename(columns={"class": "diagnosis", "group": "patient"})
     db.upload(train.path, labels=labels[["path", "diagnosis", "patient"]])
     cluster.command("upload", train.path.iloc[0], "--wait")
-    cluster.command("admin", "acknowledge", "mass change")
     cluster.command("status")
     hits = db.search(test.path, k=10).query("rank == 1")
     precision = (hits.diagnosis == hits["query"].map(dict(zip(test.path, test["class"])))).mean()

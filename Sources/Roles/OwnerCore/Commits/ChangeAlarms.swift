@@ -1,5 +1,6 @@
 import Base
 import ImagePipeline
+import Logging
 import Messages
 import RPC
 import SiteMessages
@@ -24,16 +25,41 @@ final class ChangeAlarms: Sendable {
   /// What only this daemon knows about the present day. Without it, bounds are stricter.
   private struct Today {
     var number: UInt64 = 0
-    /// The routine work of each author that no ledger has yet.
-    var routine: [String: UInt64] = [:]
+    /// The changes of each author that no ledger has yet.
+    var unsaved: [String: ChangeTally] = [:]
+    /// The authors whose ledger an upload is writing.
+    var saving: Set<String> = []
     /// The marks of the committed ``DraftTally`` values.
     var marks: Set<Int> = []
+
+    /// Returns the changes that the ledger lacks, or nil if the ledger need not be written.
+    mutating func takeUnsaved(of author: String, ifDueWith new: ChangeTally) -> ChangeTally? {
+      let earlier = unsaved[author] ?? ChangeTally()
+      let all = earlier + new
+      guard all.hasChanges || all.routine >= ChangeAlarms.routineAtOnce else { return nil }
+      unsaved[author] = nil
+      return earlier
+    }
+
+    /// Returns the next changes for the upload that writes the ledger, or ends its turn.
+    mutating func continueSaving(of author: String) -> ChangeTally? {
+      let due = takeUnsaved(of: author, ifDueWith: ChangeTally())
+      if due == nil { saving.remove(author) }
+      return due
+    }
+  }
+
+  /// The next version of a ledger's row, and the accounts that have changed in it.
+  private struct Posting {
+    let row: PlainRow
+    let accounts: [(account: ChangeAccount, reached: [CountedChange])]
   }
 
   private static let seriesLimit: UInt64 = 25
   private static let fileLimit: UInt64 = 1000
   /// The routine work for which a commit writes the ledger, although it has no other change.
   private static let routineAtOnce: UInt64 = 200
+  private static let attempts = 8
   private static let maximumAuthors = 4096
   private static let maximumMarks = 1 << 19
   private let audit: (any AuditTrail)?
@@ -61,55 +87,78 @@ final class ChangeAlarms: Sendable {
     _ rows: [PlainRow], of draft: Draft, _ kind: DraftKind, by command: PlainRow.Command,
     commit: ([PlainRow]) async throws -> Void
   ) async throws {
-    if rows.isEmpty || kind == .job { return try await commit(rows) }
     let author = command.person
-    let counted = DraftTally(of: rows, in: draft, kind, by: author) { mark in
-      withToday { $0.marks.contains(mark) }
-    }
-    var tally = counted.tally
-    if tally == ChangeTally() { return try await commit(rows) }
-    guard let earlier = takeRoutine(of: author, ifDueWith: tally) else {
+    let counted = count(rows, of: draft, kind, by: author)
+    if counted.tally == ChangeTally() { return try await commit(rows) }
+    let due = withToday { $0.takeUnsaved(of: author, ifDueWith: counted.tally) }
+    guard let earlier = due else {
       try await commit(rows)
-      return remember(routine: tally.routine, marks: counted.marks, of: author)
+      return remember(counted.tally, marks: counted.marks, of: author)
     }
-    tally.routine += earlier
-    let accounts: [(account: ChangeAccount, reached: [CountedChange])]
+    // The masters limit the files that an upload replaces.
+    let isLimited =
+      counted.tally.hasChanges && draft.context.hasRemovalBudget && command.action != .store
+    let posting: Posting
     do {
-      var row = try await ledgerRow(of: author, beside: draft)
-      var ledger = row.value(ChangeLedger.self) ?? ChangeLedger()
-      accounts = ledger.add(tally, of: draft.context.sender, on: Self.dayNumber)
-      // The masters limit the files that an upload replaces.
-      if tally.hasChanges, draft.context.hasRemovalBudget, command.action != .store {
-        for entry in accounts { try await checkLimit(of: entry.account, command, draft.owner) }
+      posting = try await post(earlier + counted.tally, by: command, beside: draft)
+      for entry in posting.accounts where isLimited {
+        try await checkLimit(of: entry.account, command, draft.owner)
       }
-      row.set(ledger, parent: nil)
-      try await commit([row.next(by: command)] + rows)
+      try await commit([posting.row] + rows)
     } catch {
-      remember(routine: earlier, of: author)
+      remember(earlier, of: author)
       throw error
     }
-    remember(routine: 0, marks: counted.marks, of: author)
-    guard let first = accounts.first(where: { !$0.reached.isEmpty }) else { return }
-    for change in first.reached { try await raise(change, of: first.account, command) }
+    remember(ChangeTally(), marks: counted.marks, of: author)
+    try await raiseAlarms(for: posting, command)
   }
 
-  /// Keeps routine work for the author's next commit with a ledger.
-  func remember(routine: UInt64, marks: [Int] = [], of author: String) {
+  /// Counts the rows that were stored with an object. One upload then writes the ledger for all
+  /// concurrent ones, because a conflict would make each of them send its object again.
+  func countUpload(
+    _ rows: [PlainRow], of draft: Draft, _ kind: DraftKind, by command: PlainRow.Command
+  ) async {
+    let author = command.person
+    let counted = count(rows, of: draft, kind, by: author)
+    if counted.tally == ChangeTally() { return }
+    remember(counted.tally, marks: counted.marks, of: author)
+    guard withToday({ $0.saving.insert(author).inserted }) else { return }
+    var conflicts = 0
+    while let tally = withToday({ $0.continueSaving(of: author) }) {
+      var unsaved = tally
+      do {
+        let posting = try await post(tally, by: command, beside: draft)
+        try await draft.owner.rows.commit([posting.row], draft.context.unattended)
+        unsaved = ChangeTally()
+        try await raiseAlarms(for: posting, command)
+      } catch {
+        remember(unsaved, of: author)
+        conflicts += 1
+        if (error as? RPCError)?.reason == .rowChanged, conflicts < Self.attempts { continue }
+        // The files are stored, and the caller's next change brings the count along.
+        withToday { _ = $0.saving.remove(author) }
+        return draft.owner.logger.warning("changes not counted yet", metadata: ["error": "\(error)"])
+      }
+    }
+  }
+
+  /// Keeps changes until the author's ledger is written.
+  func remember(_ tally: ChangeTally, marks: [Int] = [], of author: String) {
     withToday { today in
-      if today.routine.count >= Self.maximumAuthors { today.routine = [:] }
+      if today.unsaved.count >= Self.maximumAuthors {
+        today.unsaved = today.unsaved.filter { $0.value.hasChanges }
+      }
       if today.marks.count >= Self.maximumMarks { today.marks = [] }
-      today.routine[author, default: 0] += routine
+      today.unsaved[author] = tally + (today.unsaved[author] ?? ChangeTally())
       today.marks.formUnion(marks)
     }
   }
 
-  /// Returns the routine work that the ledger lacks, or nil if the ledger need not be written.
-  private func takeRoutine(of author: String, ifDueWith tally: ChangeTally) -> UInt64? {
-    withToday { today -> UInt64? in
-      let earlier = today.routine[author] ?? 0
-      guard tally.hasChanges || earlier + tally.routine >= Self.routineAtOnce else { return nil }
-      today.routine[author] = nil
-      return earlier
+  private func count(_ rows: [PlainRow], of draft: Draft, _ kind: DraftKind, by author: String)
+    -> DraftTally
+  {
+    DraftTally(of: rows, in: draft, rows.isEmpty ? .job : kind, by: author) { mark in
+      withToday { $0.marks.contains(mark) }
     }
   }
 
@@ -121,12 +170,25 @@ final class ChangeAlarms: Sendable {
     }
   }
 
-  /// Reads the ledger just before the commit, which leaves little time for a conflict.
-  private func ledgerRow(of author: String, beside draft: Draft) async throws -> PlainRow {
-    let name = ChangeLedger.rowType.name(for: draft.naming.token(ofMemberBehind: author))
+  /// Reads the caller's ledger, and adds changes to it.
+  private func post(_ tally: ChangeTally, by command: PlainRow.Command, beside draft: Draft)
+    async throws -> Posting
+  {
+    let name = ChangeLedger.rowType.name(for: draft.naming.token(ofMemberBehind: command.person))
+    // The draft itself may have an outdated version.
     let lookup = try Draft(at: draft.owner, draft.context)
     try await lookup.load([], .samples, typed: [name.id])
-    return lookup.before(name)
+    var row = lookup.before(name)
+    var ledger = row.value(ChangeLedger.self) ?? ChangeLedger()
+    let accounts = ledger.add(tally, of: draft.context.sender, on: Self.dayNumber)
+    row.set(ledger, parent: nil)
+    return Posting(row: row.next(by: command), accounts: accounts)
+  }
+
+  /// Raises the alarms of the sender, or else those of all senders of its gateway.
+  private func raiseAlarms(for posting: Posting, _ command: PlainRow.Command) async throws {
+    guard let first = posting.accounts.first(where: { !$0.reached.isEmpty }) else { return }
+    for kind in first.reached { try await raise(kind, of: first.account, command) }
   }
 
   private func checkLimit(of account: ChangeAccount, _ command: PlainRow.Command, _ owner: Owner)
@@ -222,10 +284,10 @@ final class ChangeAlarms: Sendable {
 }
 
 extension Owner {
-  /// Counts messages that have changed nothing. A caller with many messages may change more.
+  /// Counts messages that may need no commit. A caller with many messages may change more.
   package func noteRoutine(messages: Int, _ context: CallContext) {
     guard let author = context.author else { return }
-    alarms.remember(routine: UInt64(clamping: messages), of: author)
+    alarms.remember(ChangeTally(routine: UInt64(clamping: messages)), of: author)
   }
 }
 

@@ -4,7 +4,6 @@ import Logging
 import Messages
 import RPC
 import SiteMessages
-import SiteRules
 
 /// Commits drafts for one command. Every change of stored data goes through this type, so removal
 /// budgets and alarms hold for all methods (docs/design/archive.md, section 4). Each commit
@@ -23,10 +22,15 @@ package struct Committer: Sendable {
     .rowChanged, .instanceExists, .instanceRejected, .instanceErased, .patientWithheld,
   ]
 
-  package init(_ action: RowAction, id: CommandID? = nil, at owner: Owner, _ context: CallContext) {
+  /// - Parameter author: in a job, the sender of the waiting message that the job applies. The undo
+  ///   of that sender's work then takes the change back too.
+  package init(
+    _ action: RowAction, id: CommandID? = nil, by author: String? = nil, at owner: Owner,
+    _ context: CallContext
+  ) {
     self.owner = owner
     self.context = context
-    command = PlainRow.Command(action, by: context.author ?? owner.identity.node, id: id)
+    command = PlainRow.Command(action, by: context.author ?? author ?? owner.identity.node, id: id)
   }
 
   /// A committer that commits even if the caller has given up. Use it for changes that follow from
@@ -92,7 +96,7 @@ package struct Committer: Sendable {
   /// Whether the draft is small enough to be committed with an object.
   func fitsObject(_ draft: Draft) -> Bool {
     nextRows(of: draft).reduce(0) { $0 + RowCipher.maximumBytes(of: $1) }
-      < RowLimits.commitBytes / 2 - ChangeLedger.maximumBytes - 1024
+      < RowLimits.commitBytes / 2 - 1024
   }
 
   private func nextRows(of draft: Draft) -> [PlainRow] {
@@ -107,26 +111,25 @@ package struct Committer: Sendable {
   /// of the object's shadows in bytes.
   package func commit(_ draft: Draft, with object: SealedObject) async throws -> UInt64 {
     try await complete(draft, storing: object.record)
-    let changes = nextRows(of: draft)
-    let kind = DraftKind(of: draft, rows: changes, action: command.action)
+    let rows = nextRows(of: draft)
+    let kind = DraftKind(of: draft, rows: rows, action: command.action)
     var shadowBytes: UInt64 = 0
-    try await owner.alarms.counting(changes, of: draft, kind, by: command) { rows in
-      _ = try await commit(
-        rows, draft.conditions(besides: rows), draft.tokenCounts(besides: rows), of: draft, kind,
-        storing: object.record
-      ) { commit in
-        var record = object.record
-        // The index key (K_IDX) may have got a new version since the object was sealed.
-        let keys = owner.keys.ring
-        if record.pictures.first?.code?.indexKeyVersion != keys.current(.index)?.version {
-          let cipher = PictureCipher(ObjectKeys(own: object.key))
-          record.pictures = try ObjectCoder.remasked(record, cipher, keys: keys).pictures
-        }
-        let reply = try await put(object, new: GroupedObject(record: record, commit: commit))
-        shadowBytes = reply.shadowBytes
-        return reply.commit ?? CommitReply()
+    _ = try await commit(
+      rows, draft.conditions(besides: rows), draft.tokenCounts(besides: rows), of: draft, kind,
+      storing: object.record
+    ) { commit in
+      var record = object.record
+      // The index key (K_IDX) may have got a new version since the object was sealed.
+      let keys = owner.keys.ring
+      if record.pictures.first?.code?.indexKeyVersion != keys.current(.index)?.version {
+        let cipher = PictureCipher(ObjectKeys(own: object.key))
+        record.pictures = try ObjectCoder.remasked(record, cipher, keys: keys).pictures
       }
+      let reply = try await put(object, new: GroupedObject(record: record, commit: commit))
+      shadowBytes = reply.shadowBytes
+      return reply.commit ?? CommitReply()
     }
+    await owner.alarms.countUpload(rows, of: draft, kind, by: command)
     try await followUp(draft, storing: object.record)
     return shadowBytes
   }
