@@ -62,7 +62,8 @@ import Testing
 
   @Test func changesOfAnyKindAtAnyOwnerAddUpToAnAlarm() async throws {
     let files = (1...25).map { slice($0, [.seriesUID: "1.7.\($0)"]).file() }
-    let series = try await fixture.store(all: files, labels: .init(["diagnosis": "1"])).map(\.seriesID)
+    let series = try await fixture.store(all: files, labels: .init(["diagnosis": "1"])).map(
+      \.seriesID)
     for id in series[..<8] { try await fixture.remove(id) }
     for id in series[8..<16] { try await fixture.label(.id(id), ["diagnosis": "2"]) }
     for id in series[16..<24] { try await fixture.move(id, to: "research") }

@@ -11,7 +11,8 @@ struct ChangeOptions: ParsableArguments, Sendable {
       "Changes since then: 30m, 2h, 3d, or in UTC 14:05, 2026-03-01, '2026-03-01 14:05'.",
       valueName: "time"))
   var since: String?
-  @Option(help: ArgumentHelp("Changes by this person, gateway or GATEWAY:SENDER.", valueName: "name"))
+  @Option(
+    help: ArgumentHelp("Changes by this person, gateway or GATEWAY:SENDER.", valueName: "name"))
   var person: String?
 
   func validate() throws { _ = try selection() }

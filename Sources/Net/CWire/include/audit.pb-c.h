@@ -54,7 +54,8 @@ struct  Sfmedir__V1__AuditEntry
    */
   char *caller;
   /*
-   * The URI of the person who called, or for whom the caller acted.
+   * The URI of the person who called, or for whom the caller acted. For the messages of an HL7
+   * sender, GATEWAY:SENDER.
    */
   char *person;
   /*

@@ -165,7 +165,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case placeholderId = "PlaceholderId"
   /// a lossy or damaged copy would change the description of a stored file
   case lossyCorrection = "LossyCorrection"
-  /// a gateway, or a person through the web server, removes or replaces more files than removals_per_day allows
+  /// a gateway, or a person through the web server, removes or replaces more files, or changes more final reports and patients, than removals_per_day allows
   case tooManyRemovals = "TooManyRemovals"
   /// a legal hold covers files that would be removed or erased
   case underHold = "UnderHold"

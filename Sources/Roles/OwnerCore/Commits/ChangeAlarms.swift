@@ -137,7 +137,8 @@ final class ChangeAlarms: Sendable {
         if (error as? RPCError)?.reason == .rowChanged, conflicts < Self.attempts { continue }
         // The files are stored, and the caller's next change brings the count along.
         withToday { _ = $0.saving.remove(author) }
-        return draft.owner.logger.warning("changes not counted yet", metadata: ["error": "\(error)"])
+        return draft.owner.logger.warning(
+          "changes not counted yet", metadata: ["error": "\(error)"])
       }
     }
   }
