@@ -1,5 +1,6 @@
 import Dicom
 import Messages
+import SiteMessages
 import TestScheduling
 import Testing
 import Words
