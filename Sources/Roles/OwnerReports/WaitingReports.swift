@@ -52,31 +52,46 @@ struct WaitingReports: Sendable {
 
   /// Delivers, marks or drops the messages with these tokens or rows.
   func settle(_ names: [[UInt8]]) async throws {
-    let committer = Committer(.label, at: owner, .background())
-    try await committer.attempting { draft in
-      let room = WaitingRoom(draft)
-      let all = try await room.messages(under: names)
-      if all.isEmpty { return }
-      let erased = try await room.areErased(all.map { ($0.entry, $0.receivedAt) })
-      for (message, isErased) in zip(all, erased) where isErased { room.end(message) }
-      let waiting = zip(all, erased).filter { !$1 }.map(\.0)
-      var absent = waiting.filter(\.isMerge)
-      let labelling = Labelling(draft: draft, command: committer.command.id)
-      for part in waiting.filter({ !$0.isMerge }).parts(of: RowLimits.targets) {
-        let outcomes = try await labelling.plan(results: part.map(\.entry.change))
-        for (message, outcome) in zip(part, outcomes) {
-          if outcome.failure == nil {
-            room.end(message)
-          } else if draft.hasStudy(of: message.entry.change) {
-            room.mark(message, with: .refused)
-          } else {
-            absent.append(message)
-          }
+    // Each sender has its own commit, so that the undo of its work finds the delivered results.
+    var done: Set<String> = []
+    var hasMore = true
+    while hasMore {
+      hasMore = try await Committer(.label, at: owner, .background()).attempting { draft in
+        let all = try await WaitingRoom(draft).messages(under: names)
+        let bySender = Dictionary(grouping: all) { draft.before($0.rows[0]).content.person }
+        let senders = Set(bySender.keys).subtracting(done)
+        guard let sender = senders.min() else { return false }
+        let committer = Committer(.label, by: sender, at: owner, draft.context)
+        try await settle(bySender[sender] ?? [], in: draft, by: committer)
+        done.insert(sender)
+        return senders.count > 1
+      }
+    }
+  }
+
+  private func settle(_ all: [WaitingMessage], in draft: Draft, by committer: Committer)
+    async throws
+  {
+    let room = WaitingRoom(draft)
+    let erased = try await room.areErased(all.map { ($0.entry, $0.receivedAt) })
+    for (message, isErased) in zip(all, erased) where isErased { room.end(message) }
+    let waiting = zip(all, erased).filter { !$1 }.map(\.0)
+    var absent = waiting.filter(\.isMerge)
+    let labelling = Labelling(draft: draft, command: committer.command.id)
+    for part in waiting.filter({ !$0.isMerge }).parts(of: RowLimits.targets) {
+      let outcomes = try await labelling.plan(results: part.map(\.entry.change))
+      for (message, outcome) in zip(part, outcomes) {
+        if outcome.failure == nil {
+          room.end(message)
+        } else if draft.hasStudy(of: message.entry.change) {
+          room.mark(message, with: .refused)
+        } else {
+          absent.append(message)
         }
       }
-      try await expire(absent, in: room)
-      try await committer.commit(draft)
     }
+    try await expire(absent, in: room)
+    try await committer.commit(draft)
   }
 
   /// Marks the messages without pictures that are overdue, and drops those that have expired.

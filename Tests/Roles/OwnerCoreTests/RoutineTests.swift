@@ -97,6 +97,17 @@ import Testing
     #expect(try await Set(fixture.listed().map(\.patientID)) == original)
   }
 
+  @Test func aWaitingMergeBelongsToItsSenderWhenThePicturesCome() async throws {
+    let merge = PatientAnnouncement(
+      kind: .merge, numbers: [.init(id: "P2")], formerNumbers: [.init(id: "P1")])
+    let reply = try await fixture.called(forSender: "adt")
+      .ask(ImageOwnerMethods.announcePatients, .init(announcements: [merge]))
+    #expect(reply.outcomes.map(\.result) == [.waiting])
+    for file in files(1...2) { try await fixture.store(file) }
+    let decisions = try await fixture.history().filter { $0.action == .identify }
+    #expect(Set(decisions.map(\.person)) == ["pacs-1:adt"])
+  }
+
   @Test mutating func eachSenderHasALimitAndAGatewayCannotInventMore() async throws {
     fixture = try OwnerFixture { $0.removalsPerDay = 1 }
     try await fixture.store(all: files(1...5))

@@ -16,6 +16,11 @@ public enum Attribution {
 
   /// Returns the member who has made an author's calls: a sender's gateway, or the author itself.
   public static func member(of author: String) -> String { String(author.prefix { $0 != ":" }) }
+
+  /// Returns the HL7 sender in an author's name, or nil if the author is a member.
+  public static func sender(of author: String) -> String? {
+    author.firstIndex(of: ":").map { String(author[author.index(after: $0)...]) }
+  }
 }
 
 extension CallContext {

@@ -181,7 +181,7 @@ final class ChangeAlarms: Sendable {
     try await lookup.load([], .samples, typed: [name.id])
     var row = lookup.before(name)
     var ledger = row.value(ChangeLedger.self) ?? ChangeLedger()
-    let accounts = ledger.add(tally, of: draft.context.sender, on: Self.dayNumber)
+    let accounts = ledger.add(tally, of: Attribution.sender(of: command.person), on: Self.dayNumber)
     row.set(ledger, parent: nil)
     return Posting(row: row.next(by: command), accounts: accounts)
   }

@@ -22,15 +22,15 @@ package struct Committer: Sendable {
     .rowChanged, .instanceExists, .instanceRejected, .instanceErased, .patientWithheld,
   ]
 
-  /// - Parameter author: in a job, the sender of the waiting message that the job applies. The undo
-  ///   of that sender's work then takes the change back too.
+  /// - Parameter author: the sender of a waiting message that is applied now. The undo of that
+  ///   sender's work then takes the change back too.
   package init(
     _ action: RowAction, id: CommandID? = nil, by author: String? = nil, at owner: Owner,
     _ context: CallContext
   ) {
     self.owner = owner
     self.context = context
-    command = PlainRow.Command(action, by: context.author ?? author ?? owner.identity.node, id: id)
+    command = PlainRow.Command(action, by: author ?? context.author ?? owner.identity.node, id: id)
   }
 
   /// A committer that commits even if the caller has given up. Use it for changes that follow from

@@ -50,7 +50,8 @@ struct WaitingMerges: Sendable {
     }
     for (row, _) in due {
       // The undo of the command that has brought the merge takes it back.
-      let committer = Committer(.identify, id: draft[row].command, at: owner, context)
+      let committer = Committer(
+        .identify, id: draft[row].command, by: draft[row].content.person, at: owner, context)
       do {
         try await change(row, by: committer, apply)
       } catch let refusal as RPCError where refusal.refusesAnnouncement {
