@@ -91,8 +91,8 @@ import Testing
         default: file[index] = random.next()
         }
       }
-      _ = try? HL7Result.read(file)
       _ = try? DicomObject(prefix: file).report()
+      _ = try? HL7Message.all(in: file)
       guard let result = try? pseudonymiser.pseudonymise(file) else { continue }
       try #require(Remainder.apply(result.remainder, to: result.file) == file)
       try #require(DicomObject(result.file).summary.hasPixels)

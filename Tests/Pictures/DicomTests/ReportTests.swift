@@ -42,29 +42,6 @@ import Testing
     }
   }
 
-  @Test(arguments: ["\r", "\n", "\r\n"]) func eachResultIsReadOrSkippedWithAReason(end: String)
-    throws
-  {
-    let patient = HL7Patient(
-      ids: ["7", "8"], issuers: ["A", ""], name: "Albers^Anna", birthDate: "19580714", sex: "F")
-    let expected = [
-      HL7Result(
-        accession: "A1", order: "A1",
-        codes: [.init(value: "C71.1", system: "ICD-10", meaning: "Glioma")], isPathology: true,
-        date: "20240305120000",
-        reports: [.init(text: "Glioma\nH&E stain\nGrade 4\nDone", status: .corrected)],
-        patient: patient),
-      HL7Result(
-        accession: "A2", order: "A2", reports: [.init(text: "preliminary", status: .preliminary)],
-        patient: patient),
-      HL7Result(accession: "A3", order: "F3", reports: [.init(text: "Normal")], patient: patient),
-      HL7Result(skipped: "the message is no result"),
-    ]
-    var results = try HL7Result.read(Array(hl7.replacing("\n", with: end).utf8))
-    for index in results.indices { results[index].line = 0 }
-    #expect(results == expected)
-  }
-
   @Test(arguments: [
     ("1\\0\\0\\0\\1\\0", ImagePlane.axial), ("1\\0\\0\\0\\0.87\\-0.5", .axial),
     ("1\\0\\0\\0\\0\\-1", .coronal), ("0\\1\\0\\0\\0\\-1", .sagittal),

@@ -30,6 +30,7 @@ struct HL7Body {
   private var isPartial = false
   /// Whether anything final is there besides history and technique, even if it cannot be read.
   private(set) var hasFinalFindings = false
+  private(set) var hasDraft = false
 
   private static let textTypes: Set = ["", "TX", "FT", "ST", "ID", "IS"]
   private static let codedTypes: Set = ["CE", "CWE", "CNE", "CF"]
@@ -42,7 +43,6 @@ struct HL7Body {
 
   var codes: [HL7Result.Code] { entries.filter(\.isFinal).compactMap(\.diagnosis) }
   var hasFinalText: Bool { hasFinalFindings || entries.contains(where: \.isFinal) }
-  var hasDraft: Bool { entries.contains { !$0.isFinal } || documents.contains { !$0.isFinal } }
 
   /// Returns the codes of the diagnoses in an observation.
   static func diagnoses(in fields: HL7Fields, as topic: HL7Topic) throws(HL7Error) -> [String] {
@@ -107,8 +107,9 @@ struct HL7Body {
   /// - Parameter isText: whether the report may lack findings without that part.
   mutating func note(_ problem: String, line: Int, isText: Bool = true) {
     problems.append((problem, line))
-    if isText { isPartial = true }
-    if isText { hasFinalFindings = hasFinalFindings || !hasDraft }
+    guard isText else { return }
+    isPartial = true
+    if !hasDraft { hasFinalFindings = true }
   }
 
   mutating func removeFinalEntries() {
@@ -180,7 +181,7 @@ struct HL7Body {
       add(entry)
     case .document(let bytes) where documents.count < Self.maximumDocuments:
       documents.append((bytes, entry.isFinal))
-      if entry.isFinal { hasFinalFindings = true }
+      if entry.isFinal { hasFinalFindings = true } else { hasDraft = true }
     default:
       note("OBX has encapsulated data (ED) that cannot be read", line: entry.line)
     }
@@ -189,6 +190,7 @@ struct HL7Body {
   private mutating func add(_ entry: Entry) {
     guard entry.diagnosis != nil || entry.text.utf8.contains(where: { $0 > 0x20 }) else { return }
     if entry.isFinal, entry.topic.role?.statesFindings != false { hasFinalFindings = true }
+    if !entry.isFinal { hasDraft = true }
     guard let index = finding(qualifiedBy: entry) else { return entries.append(entry) }
     let text = entry.text.printable(limit: DicomObject.maximumReportBytes)
     entries[index].isValue = true
@@ -214,6 +216,7 @@ struct HL7Body {
     guard let found, case let entry = entries[found], entry.isFinal == new.isFinal,
       entry.topic.kind != .modifier, !isAnswer || HL7Answer(entry.text) == nil
     else { return nil }
+    if new.topic.kind != .modifier, new.topic.identifier != entry.topic.identifier { return nil }
     let isTerm = entry.text.utf8.count <= 80 && !entry.text.contains { ".\n<{".contains($0) }
     return entry.isValue || isTerm ? found : nil
   }

@@ -39,7 +39,7 @@ struct HL7Document {
     }
     self.event = event
     fields = documents[0].fields
-    let patient = patients.first.map { HL7Patient($0.fields) } ?? HL7Patient()
+    let patient = patients.first.map { HL7Patient(ofResult: $0.fields) } ?? HL7Patient()
     var common: HL7Fields?
     var isInContent = false
     for segment in segments {
@@ -71,13 +71,16 @@ struct HL7Document {
       var order = describing(stated)
       for segment in content { try order.read(segment) }
       var result = try order.finish(in: context)
-      // The diagnosis of the study may come from the parent.
-      if !parent.isEmpty, order.status == .void, result.codes.isEmpty { result.withdraws = false }
+      if result.withdraws, sparesDiagnosis, isObsolete || result.codes.isEmpty {
+        result.withdraws = false
+        result.codes = []
+      }
       if !result.skipped.isEmpty, !content.contains(where: { $0.name == "OBX" }) {
         result.skipped = "the notification has no text; send the event with content, such as T02"
       }
       results.append(result)
-      if event == .replacement, !parent.isEmpty, !result.accession.isEmpty || result.studyUID != "" {
+      let hasStudy = !result.accession.isEmpty || !result.studyUID.isEmpty
+      if event == .replacement, !parent.isEmpty, hasStudy {
         results.append(withdrawalOfParent(of: result, in: context))
       }
     }
@@ -88,6 +91,17 @@ struct HL7Document {
   private var parent: String { fields.value(13) == number ? "" : fields.value(13) }
 
   private var number: String { fields.firstValue(12, 13) }
+
+  private var completion: String { fields.value(17).uppercased() }
+
+  private var isDraft: Bool { !["", "AU", "LA", "CA"].contains(completion) }
+
+  private var isObsolete: Bool { fields.value(19).uppercased() == "OB" }
+
+  /// Whether the study's diagnosis comes from another document: the parent or the replacement.
+  private var sparesDiagnosis: Bool {
+    isDraft || isObsolete || !parent.isEmpty && event != .replacement
+  }
 
   private static func id(ofDocument number: String) -> String {
     "document \(number)".printable(limit: 200)
@@ -121,13 +135,12 @@ struct HL7Document {
 
   /// Returns the status by completion (TXA-17) and availability (TXA-19).
   private func status(ofOrder stated: HL7Order.Status) -> HL7Order.Status {
-    let completion = fields.value(17).uppercased()
     let availability = fields.value(19).uppercased()
-    if event == .cancellation || completion == "CA" || ["CA", "OB"].contains(availability) {
+    if event == .cancellation || isObsolete || [completion, availability].contains("CA") {
       return .void
     }
     if completion.isEmpty, stated != .final { return stated }
-    guard ["", "AU", "LA"].contains(completion), availability != "UN" else { return .preliminary }
+    if isDraft || availability == "UN" { return .preliminary }
     return event == .edit || event == .replacement || stated == .corrected ? .corrected : .final
   }
 

@@ -63,8 +63,8 @@ struct HL7Fields {
 
   /// Whether a field is HL7's null, which deletes the receiver's value.
   func isNull(_ field: Int) -> Bool {
-    let parts = self[field].split(separator: syntax.delimiters[1], maxSplits: 16)
-    return !parts.isEmpty && parts.prefix(2).allSatisfy { $0.elementsEqual("\"\"".utf8) }
+    self[field].starts(with: "\"\"".utf8) && value(field).isEmpty
+      && value(field, component: 1).isEmpty
   }
 
   /// Returns the latest of the times in a field.

@@ -72,14 +72,16 @@ enum HL7Layout {
     let isNumber = passage.text.first.map { $0.isNumber || "<>".contains($0) } == true
     let isNamed: Bool
     switch topic.kind {
-    case .field where isAnswer || passage.isValue && (isNumber || !topic.isCoded), .modifier:
-      isNamed = true
+    case .modifier: isNamed = true
+    case .field where isAnswer || passage.isValue: isNamed = true
     case .field where topic.isCoded:
       isNamed = topic.name.count >= 5 && !topic.name.contains(where: \.isNumber) && !isLong(text)
     case .field: isNamed = !isOnlyText || !isLong(text)
     case .procedure: isNamed = isAnswer && !text.contains("\n") || passage.isValue && isNumber
     case .text: isNamed = passage.isValue && isNumber && topic.role?.statesFindings != false
-    case .heading, .diagnosis, .studyUID: isNamed = false
+    // ICD is also a device.
+    case .diagnosis: isNamed = isAnswer && topic.role == nil
+    case .heading, .studyUID: isNamed = false
     }
     return isNamed && !begins(with: topic.name, text) ? ReportRecord.line(topic.name, [text]) : text
   }

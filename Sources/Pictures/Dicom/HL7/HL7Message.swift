@@ -37,15 +37,17 @@ public struct HL7Message: Sendable, Equatable {
 
   /// Reads the message in a frame of MLLP.
   ///
-  /// - Parameter encoding: a name as in MSH-18 or for iconv. It overrules MSH-18.
+  /// - Parameter encoding: the sender's usual one, named as in MSH-18 or for iconv. It overrules
+  ///   MSH-18, unless the text is evidently UTF-8.
   public init(_ frame: [UInt8], encoding: String? = nil) {
     let header = HL7Header(frame)
     var error = header.defect
     var messages: [HL7Message] = []
     if error == nil {
       do throws(HL7Error) {
-        // The sender of an unused type need not hear that its text is in another character set.
-        messages = try Self.all(in: frame, encoding: header.kind == .unused ? nil : encoding)
+        let usual = HL7Syntax(characterSet: encoding.flatMap(HL7Syntax.characterSet(named:)) ?? "")
+        let isIgnored = header.kind == .unused || usual.isContradicted(by: [frame])
+        messages = try Self.all(in: frame, encoding: isIgnored ? nil : encoding)
       } catch let failure {
         error = failure
       }

@@ -92,7 +92,7 @@ struct HL7Order {
         results.append(try ended.finish(in: context))
       }
       switch segment.name {
-      case "PID": patient = HL7Patient(segment.fields)
+      case "PID": patient = HL7Patient(ofResult: segment.fields)
       case "ORC": common = segment.fields
       case "OBR":
         order = HL7Order(segment.fields, common: common.take(), patient: patient)

@@ -44,6 +44,14 @@ extension HL7Patient {
     cleared = Set(numbers.filter { fields.isNull($0.value) }.keys)
   }
 
+  /// Reads the PID of a result. Its ids only confirm the study that the result names, so all
+  /// numbers in PID-3 count: some hospitals file pictures under that of an insurer.
+  init(ofResult fields: HL7Fields) {
+    self.init(fields)
+    let others = Self.numbers(in: 3, of: fields, withForeign: true).filter { !numbers.contains($0) }
+    numbers = Array((numbers + others).prefix(Self.maximumIDs))
+  }
+
   /// Reads MRG.
   init(former fields: HL7Fields) {
     self.init()
@@ -86,7 +94,7 @@ extension HL7Patient {
     if ids.isEmpty { numbers = Self.numbers(in: external, of: fields) }
   }
 
-  private static func numbers(in field: Int, of fields: HL7Fields) -> [Number] {
+  static func numbers(in field: Int, of fields: HL7Fields, withForeign: Bool = false) -> [Number] {
     // The hospital's ids, those without a type, and others such as national ones.
     var ranks: [[Number]] = [[], [], []]
     for entry in fields.entries(field).prefix(4 * maximumIDs) {
@@ -97,7 +105,7 @@ extension HL7Patient {
       let isForeign =
         foreignTypes.contains(type)
         || type.isEmpty && socialSecurityIssuers.contains(number.issuer.uppercased())
-      if number.id.isEmpty || isForeign || ranks.joined().contains(number) { continue }
+      if number.id.isEmpty || isForeign && !withForeign || ranks.joined().contains(number) { continue }
       ranks[hospitalTypes.contains(type) ? 0 : type.isEmpty ? 1 : 2].append(number)
     }
     return Array(ranks.joined().prefix(maximumIDs))

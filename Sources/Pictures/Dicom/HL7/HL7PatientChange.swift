@@ -35,7 +35,13 @@ extension HL7PatientChange {
   static func all(_ kind: Kind, of fields: HL7Fields, former: [HL7Fields], at time: HL7Time?)
     throws(HL7Error) -> [Self]
   {
-    let patient = try identified(HL7Patient(fields), by: "PID-3", line: fields.line)
+    var stated = HL7Patient(fields)
+    // An external id in MRG-4 corresponds to that in PID-2.
+    if kind != .update, former.allSatisfy({ $0[1].isEmpty }) {
+      let external = HL7Patient.numbers(in: 2, of: fields)
+      if !external.isEmpty { stated.numbers = external }
+    }
+    let patient = try identified(stated, by: "PID-3", line: fields.line)
     let update = Self(kind: .update, line: fields.line, patient: patient, time: time)
     if kind == .update { return [update] }
     guard !former.isEmpty else {
@@ -66,7 +72,7 @@ extension HL7PatientChange {
     var patient = stated
     patient.numbers = stated.numbers.filter { !Patient.id(from: $0.id).isEmpty }
     guard patient.ids.isEmpty else { return patient }
-    let rule = "\(field) has no Patient ID; placeholders and numbers of visits, accounts or insurers"
-    throw HL7Error(line: line, rule: rule + " do not count", code: .missingField)
+    let others = "placeholders and numbers of visits, accounts or insurers do not count"
+    throw HL7Error(line: line, rule: "\(field) has no Patient ID; \(others)", code: .missingField)
   }
 }

@@ -81,7 +81,7 @@ struct HL7Reader {
     }
     // In a converted file, only the bytes of escapes are still in this set.
     syntax.characterSet = sets.compactMap { $0 }.first { $0 != "UTF-8" } ?? converted ?? "UTF-8"
-    guard converted == nil, syntax.isContradicted(by: segments) else { return }
+    guard converted == nil, syntax.isContradicted(by: segments.map(\.bytes)) else { return }
     let rule = "the text is UTF-8, but MSH-18 names another character set; send UNICODE UTF-8 there"
     throw HL7Error(line: line, rule: rule, code: .dataType)
   }
@@ -109,16 +109,14 @@ struct HL7Reader {
 
   /// Throws as soon as an order has far too much text, because decoding it would take long.
   private mutating func count(_ segment: HL7Segment) throws(HL7Error) {
+    // A document has pictures and fonts besides its text.
+    let start = HL7Fields(Array(segment.bytes.prefix(16)), line: segment.line, syntax)
+    if segment.name == "OBX", start.value(2).uppercased() == "ED" { return }
     if ["PID", "OBR"].contains(segment.name) { textBytes = 0 }
     textBytes += segment.bytes.count
     guard textBytes > Self.maximumTextBytes else { return }
-    // A document has pictures and fonts besides its text.
-    let start = HL7Fields(Array(segment.bytes.prefix(1024)), line: segment.line, syntax)
-    guard segment.name == "OBX", start.value(2).uppercased() == "ED" else {
-      throw HL7Error(
-        line: segment.line, rule: "a report may have \(DicomObject.maximumReportBytes) bytes")
-    }
-    textBytes -= segment.bytes.count
+    throw HL7Error(
+      line: segment.line, rule: "a report may have \(DicomObject.maximumReportBytes) bytes")
   }
 
   // MARK: Results

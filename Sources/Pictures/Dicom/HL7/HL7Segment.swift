@@ -31,8 +31,10 @@ struct HL7Segment {
     var endsWithReturn = false
     var followsReturn = false
     while !rest.isEmpty {
-      let whole = rest.prefix { $0 != 10 && $0 != 13 }
+      var whole = rest.prefix { $0 != 10 && $0 != 13 }
       rest = rest.dropFirst(whole.count)
+      // The end of a frame can follow the last segment directly.
+      if whole.last == 0x1C { whole = whole.dropLast() }
       let isReturn = rest.first == 13
       rest = rest.dropFirst(rest.starts(with: [13, 10]) ? 2 : 1)
       line += 1

@@ -53,15 +53,15 @@ struct HL7Syntax: Equatable {
 
   /// Whether a message is in UTF-8 although it names a code page. Decoding cannot notice that,
   /// because a code page accepts nearly all bytes.
-  func isContradicted(by segments: [HL7Segment]) -> Bool {
+  func isContradicted(by parts: [[UInt8]]) -> Bool {
     guard characterSet.hasPrefix("CP125") || characterSet.hasPrefix("ISO-8859") else {
       return false
     }
     var evidence = 0
-    for segment in segments where segment.bytes.contains(where: { $0 >= 0x80 }) {
-      guard String(validating: segment.bytes, as: UTF8.self) != nil else { return false }
+    for part in parts where part.contains(where: { $0 >= 0x80 }) {
+      guard String(validating: part, as: UTF8.self) != nil else { return false }
       // Two bytes can be UTF-8 by chance, unless they are a Latin letter.
-      evidence += segment.bytes.count { $0 >= 0x80 } + segment.bytes.count { $0 == 0xC3 }
+      evidence += part.count(where: { $0 >= 0x80 }) + part.count(where: { $0 == 0xC3 })
     }
     return evidence > 2
   }

@@ -110,7 +110,9 @@ struct HL7Topic {
       kind = .text
     } else if isOrdered || hasOrderedCode {
       kind = .procedure
-    } else if words.prefix(8).contains(where: { SectionRole(heading: $0) == .history }) {
+    } else if Self.answers.isDisjoint(with: words),
+      words.prefix(8).contains(where: { SectionRole(heading: $0) == .history })
+    {
       // "Family history of breast cancer" is a question, but not one about the pictures.
       kind = .field
       role = .history
@@ -152,6 +154,7 @@ struct HL7Topic {
   private static let diagnosisCodes: Set = ["DX", "DG", "DIAG", "29308-4", "59847-4", "31205-8"]
   private static let procedureSystems = list("C4 C5 CPT CPT4 HPC HCPCS OPS CCAM I10P ICD10PCS LN")
   private static let studyNames = list("STUDYINSTANCEUID STUDYUID DICOMSTUDY DICOMSTUDYUID")
+  private static let answers = list("ANSWER ANTWORT BEANTWORTUNG RÉPONSE RESPUESTA")
   private static let addenda = list("ADDENDUM ADDENDA ADENDA NACHTRAG")
   private static let techniques: Set = [
     "MODIFIERS", "CPT MODIFIERS", "TECH COMMENT", "PROCEDURE CODE", "CPT", "CPT CODE", "MODALITY",

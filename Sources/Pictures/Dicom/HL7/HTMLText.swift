@@ -59,19 +59,21 @@ struct HTMLText {
   private var lines = TextLines()
   /// The element whose content is left out, and how many of its name are open.
   private var hidden: (name: String, depth: Int)?
-  /// Whether line breaks in the source count.
-  private var keepsBreaks: Bool
+  /// Whether the HTML has begun and not ended. Plain lines can surround it.
+  private var isFormatted = false
+  private var isPreformatted = false
+  /// Whether tags end the lines. Some senders only mark a few words of a plain text as bold.
   private let hasOwnBreaks: Bool
   private var isInRow = false
   private var hasPicture = false
 
   init(_ bytes: ArraySlice<UInt8>) {
-    // Some senders only mark a few words of a plain text as bold.
-    let hasOwnBreaks = Self.hasTag(in: bytes) { ["br", "p", "div", "tr", "li"].contains($0.name) }
+    hasOwnBreaks = Self.hasTag(in: bytes) { ["br", "p", "div", "tr", "li"].contains($0.name) }
     rest = bytes
-    keepsBreaks = !hasOwnBreaks
-    self.hasOwnBreaks = hasOwnBreaks
   }
+
+  /// Whether line breaks in the source count.
+  private var keepsBreaks: Bool { !hasOwnBreaks || !isFormatted || isPreformatted }
 
   static func isHTML(_ bytes: ArraySlice<UInt8>) -> Bool { hasTag(in: bytes) { $0.isCertain } }
 
@@ -128,6 +130,7 @@ struct HTMLText {
       hidden = depth == 0 ? nil : (open.name, depth)
       return
     }
+    isFormatted = !(tag.isEnd && tag.name == "html")
     switch tag.name {
     case "td", "th", "dd":
       guard !tag.isEnd else {
@@ -141,7 +144,7 @@ struct HTMLText {
       isInRow = true
     case "tr", "table", "dl": endRow()
     case "pre":
-      keepsBreaks = !tag.isEnd || !hasOwnBreaks
+      isPreformatted = !tag.isEnd
       lines.endLine()
     case "sup" where !tag.isEnd: lines.add("^".utf8)
     case "img": hasPicture = true

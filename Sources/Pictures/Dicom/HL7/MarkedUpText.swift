@@ -11,7 +11,10 @@ struct MarkedUpText {
 extension MarkedUpText {
   init(_ written: String) {
     let bytes = Array(written.utf8)
-    if let start = bytes.indices.first(where: { bytes[$0...].starts(with: "{\\rtf".utf8) }) {
+    let start = bytes.indices.first {
+      bytes[$0] == UInt8(ascii: "{") && bytes[$0...].starts(with: "{\\rtf".utf8)
+    }
+    if let start {
       var reader = RichText(bytes[start...])
       self = reader.read()
       text = String(decoding: bytes[..<start], as: UTF8.self) + text
