@@ -91,7 +91,8 @@ struct HL7Body {
     add(entry)
   }
 
-  mutating func read(note fields: HL7Fields, about topic: HL7Topic, isFinal: Bool) throws(HL7Error) {
+  mutating func read(note fields: HL7Fields, about topic: HL7Topic, isFinal: Bool) throws(HL7Error)
+  {
     try finish()
     let text = try fields.text(3)
     add(Entry(topic: HL7Topic(role: topic.role), text: text, isFinal: isFinal, line: fields.line))
@@ -99,7 +100,8 @@ struct HL7Body {
 
   mutating func read(diagnosis fields: HL7Fields, as topic: HL7Topic) throws(HL7Error) {
     try finish()
-    try read(codes: fields, in: 3, as: Entry(topic: topic, text: "", isFinal: true, line: fields.line))
+    try read(
+      codes: fields, in: 3, as: Entry(topic: topic, text: "", isFinal: true, line: fields.line))
   }
 
   /// Names a part that cannot be read.

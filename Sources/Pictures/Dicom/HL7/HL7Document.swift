@@ -124,7 +124,9 @@ struct HL7Document {
     order.status = status(ofOrder: order.status)
     order.isCancelled = false
     let changes = [fields.time(8), fields.time(22, component: 14)].compactMap { $0 }
-    var times = changes + [order.result.time, fields.time(4), fields.time(6), fields.time(7)]
+    var times =
+      changes
+      + [order.result.time, fields.time(4), fields.time(6), fields.time(7)]
       .compactMap { $0 }
     // Senders repeat the times of the original in later events.
     if let recordedAt, event != .original || times.isEmpty { times.append(recordedAt) }

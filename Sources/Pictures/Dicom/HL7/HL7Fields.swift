@@ -42,7 +42,8 @@ struct HL7Fields {
 
   /// Returns the first repetitions of a field that has short values, such as ids or names.
   func entries(_ field: Int) -> [Bytes] {
-    self[field].prefix(8192).split(separator: syntax.delimiters[2], omittingEmptySubsequences: false)
+    self[field].prefix(8192).split(
+      separator: syntax.delimiters[2], omittingEmptySubsequences: false)
   }
 
   /// Returns a short value in one repetition of a field.

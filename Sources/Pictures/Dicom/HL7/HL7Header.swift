@@ -55,7 +55,8 @@ public struct HL7Header: Sendable, Equatable {
     self.sentAt = sentAt
     self.syntax = syntax
     self.bytes = bytes
-    controlID = String(decoding: fields.value(10).utf8.filter(Self.isShown).prefix(199), as: UTF8.self)
+    controlID = String(
+      decoding: fields.value(10).utf8.filter(Self.isShown).prefix(199), as: UTF8.self)
     version = String(fields.value(12).prefix(8).prefix { $0.isASCII && ($0.isNumber || $0 == ".") })
   }
 

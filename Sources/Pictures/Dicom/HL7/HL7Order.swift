@@ -219,7 +219,9 @@ struct HL7Order {
     let uids = studies.filter { !$0.isEmpty && DicomUID.isUsable($0) }
     result.studyUID = uids.count == 1 ? uids.first ?? "" : ""
     let least = result.studyUID.isEmpty ? 1 : 0
-    guard result.skipped.isEmpty, !(least...64).contains(result.accession.utf8.count) else { return }
+    guard result.skipped.isEmpty, !(least...64).contains(result.accession.utf8.count) else {
+      return
+    }
     throw HL7Error(
       line: result.line, rule: "the accession number needs 1 to 64 bytes", code: .missingField)
   }

@@ -19,7 +19,9 @@ public struct HL7Patient: Sendable, Equatable {
   public var cleared: Set<Field> = []
 
   /// All names with "=" between them. A person may have any of them in the stored files.
-  public var allNames: String { ([name] + otherNames).filter { !$0.isEmpty }.joined(separator: "=") }
+  public var allNames: String {
+    ([name] + otherNames).filter { !$0.isEmpty }.joined(separator: "=")
+  }
 }
 
 extension HL7Patient {
@@ -105,7 +107,9 @@ extension HL7Patient {
       let isForeign =
         foreignTypes.contains(type)
         || type.isEmpty && socialSecurityIssuers.contains(number.issuer.uppercased())
-      if number.id.isEmpty || isForeign && !withForeign || ranks.joined().contains(number) { continue }
+      if number.id.isEmpty || isForeign && !withForeign || ranks.joined().contains(number) {
+        continue
+      }
       ranks[hospitalTypes.contains(type) ? 0 : type.isEmpty ? 1 : 2].append(number)
     }
     return Array(ranks.joined().prefix(maximumIDs))
@@ -127,7 +131,9 @@ extension HL7Patient {
       let ownFamily = family.filter { !$0.isEmpty }.joined(separator: " ")
       var parts = [family[0].isEmpty ? ownFamily : family[0]]
       parts += [1, 2, 4, 3].map { fields.value(in: entry, component: $0) }
-      parts = parts.map { String($0.map { "^=\\\n".contains($0) ? " " : $0 }).printable(limit: 128) }
+      parts = parts.map {
+        String($0.map { "^=\\\n".contains($0) ? " " : $0 }).printable(limit: 128)
+      }
       while parts.last == "" { parts.removeLast() }
       let text = parts.joined(separator: "^")
       let isPhonetic = text.unicodeScalars.contains { scalar in

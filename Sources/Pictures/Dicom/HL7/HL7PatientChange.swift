@@ -58,7 +58,8 @@ extension HL7PatientChange {
         change.kind = kind
         change.former = other
         change.patient.numbers =
-          numbers.filter { $0.issuer == first.issuer } + numbers.filter { $0.issuer != first.issuer }
+          numbers.filter { $0.issuer == first.issuer }
+          + numbers.filter { $0.issuer != first.issuer }
       }
       changes.append(change)
     }

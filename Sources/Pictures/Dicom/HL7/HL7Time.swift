@@ -24,7 +24,8 @@ public struct HL7Time: Sendable, Comparable {
     let fraction = hasFraction ? Self.padded(rest.dropFirst(7).prefix { $0.isDigit }) : "0"
     let sign = rest.dropLast(4).last
     var offset = usual
-    if sign == UInt8(ascii: "+") || sign == UInt8(ascii: "-"), rest.suffix(4).allSatisfy(\.isDigit) {
+    if sign == UInt8(ascii: "+") || sign == UInt8(ascii: "-"), rest.suffix(4).allSatisfy(\.isDigit)
+    {
       offset = Self.seconds(Self.padded(rest.suffix(4))) * (sign == UInt8(ascii: "-") ? -1 : 1)
     }
     let seconds = day.number * 86400 + Self.seconds(clock) - (offset ?? 0)

@@ -95,7 +95,8 @@ struct HL7Topic {
     let isOrdered = !words.isEmpty && words == Vocabulary.words(in: procedure.name)
     let hasOrderedCode = !code.isEmpty && code == procedure.code.uppercased()
     let isGeneric = words.allSatisfy { Self.generic.contains($0) || $0.utf8.allSatisfy(\.isDigit) }
-    let coded = SectionRole(code: code) ?? Self.codes[code] ?? (isCoded ? Self.bareCodes[code] : nil)
+    let coded =
+      SectionRole(code: code) ?? Self.codes[code] ?? (isCoded ? Self.bareCodes[code] : nil)
     role = coded ?? (isGeneric || isOrdered ? nil : SectionRole(heading: name))
     if role == nil, Self.techniques.contains(words.joined(separator: " ")) {
       kind = .field

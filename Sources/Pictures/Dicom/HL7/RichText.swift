@@ -161,7 +161,10 @@ struct RichText {
   }
 
   private mutating func add(coded byte: UInt8) {
-    guard substitutesLeft == 0 else { return substitutesLeft -= 1 }
+    guard substitutesLeft == 0 else {
+      substitutesLeft -= 1
+      return
+    }
     guard isShown else { return }
     if !units.isEmpty { flush() }
     coded.append(byte)
@@ -174,7 +177,9 @@ struct RichText {
 
   /// Decodes the pending characters. At most one of the two kinds is pending.
   private mutating func flush() {
-    if !units.isEmpty { lines.add(String(decoding: exchange(&units, with: []), as: UTF16.self).utf8) }
+    if !units.isEmpty {
+      lines.add(String(decoding: exchange(&units, with: []), as: UTF16.self).utf8)
+    }
     if coded.isEmpty { return }
     let bytes = exchange(&coded, with: [])
     let page = (state.font ?? usualFont).flatMap { codePagesOfFonts[$0] } ?? codePage

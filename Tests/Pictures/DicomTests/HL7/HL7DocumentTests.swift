@@ -29,7 +29,8 @@ import Testing
   ) throws {
     let result = try #require(read(trigger, [17: completion, 19: availability]).results.first)
     #expect(result.statuses == [status] && result.texts == [status == .withdrawn ? "" : "Tear."])
-    #expect(result.accession == "A1" && result.order == "document D1" && result.patient.ids == ["7"])
+    #expect(
+      result.accession == "A1" && result.order == "document D1" && result.patient.ids == ["7"])
     #expect(result.date == (trigger == "T02" ? "20260302090000" : "20260302110000"))
   }
 

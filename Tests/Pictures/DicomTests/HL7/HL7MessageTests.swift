@@ -78,7 +78,8 @@ import Testing
     let file = Array("FHS|^~\\&\rBHS|^~\\&\r".utf8) + framed + Array("BTS|4\rFTS|1".utf8)
     let messages = try HL7Message.all(in: file)
     #expect(messages.map(\.rule.isEmpty) == [true, false, false, true])
-    #expect(messages.map(\.line) == [3, 6, 9, 11] && messages.last?.digest == HL7Message(good).digest)
+    #expect(
+      messages.map(\.line) == [3, 6, 9, 11] && messages.last?.digest == HL7Message(good).digest)
     #expect(HL7Message(framed).rule == "a frame must have exactly one message")
   }
 

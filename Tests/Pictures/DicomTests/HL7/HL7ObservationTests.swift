@@ -16,7 +16,8 @@ import Words
     ("CE|22637-3^^LN||36118008^Pneumothorax^SCT", true), ("CE|71020&IMP||7^Mass^L", true),
     ("CE|X^Hauptdiagnose||C34^Karzinom^I10", true), ("CE|P^PROCEDURE^L||58^CHEST 2 VIEWS^L", false),
     ("CE|C4^CPT MODIFIERS^L||LT^LEFT SIDE^C4", false), ("CE|R||71020^Chest^C4", false),
-    ("CE|X^Reason for study||J18^Pneumonia^I10", false), ("CE|X^Body site||39607008^Lung^SCT", false),
+    ("CE|X^Reason for study||J18^Pneumonia^I10", false),
+    ("CE|X^Body site||39607008^Lung^SCT", false),
     ("CE|X^Differential diagnosis||C34^Cancer^I10", false),
     ("CE|DX^Preoperative diagnosis||C34^Cancer^I10", false),
     ("CE|PTX^Pneumothorax||2667000^Absent^SCT", false), ("CE|DX||C34^Cancer^I10|||NEG", false),
@@ -42,7 +43,10 @@ import Words
     (["TX|L^Lungs|1|There is no", "TX|L^Lungs|2|effusion."], "Lungs: There is no\neffusion."),
     (["ST|N^Nodule|1|5 mm", "ST|N^Nodule|2|3 mm"], "Nodule: 5 mm\nNodule: 3 mm"),
     (["TX|18748-4^Diagnostic imaging study^LN||Tear."], "Tear."),
-    (["FT|R||No \\.in+4\\effusion, nodule <5 mm, a<b and c>d."], "No effusion, nodule <5 mm, a<b and c>d."),
+    (
+      ["FT|R||No \\.in+4\\effusion, nodule <5 mm, a<b and c>d."],
+      "No effusion, nodule <5 mm, a<b and c>d."
+    ),
   ])
   func anObservationKeepsItsName(observations: [String], text: String) throws {
     #expect(try read(observations).texts == [text])
@@ -93,16 +97,28 @@ import Words
 
   static let markedUp: [(String, String)] = [
     ("<HTML><P>No effusion<br>Large pneumothorax</P></HTML>", "No effusion\nLarge pneumothorax"),
-    ("<p>No\neffusion &lt;5&nbsp;mm, <3 &amp; L&auml;sion &#8805;&#x32;</p>", "No effusion <5 mm, <3 & Läsion ≥2"),
+    (
+      "<p>No\neffusion &lt;5&nbsp;mm, <3 &amp; L&auml;sion &#8805;&#x32;</p>",
+      "No effusion <5 mm, <3 & Läsion ≥2"
+    ),
     ("<b>Lungs</b>\nClear", "Lungs\nClear"), ("<p>a</p><pre>b\nc</pre>", "a\nb\nc"),
     ("<style>p>b{}</style><script>if(a<b)c()</script><!-- d --><p title='>'>Tear</p>", "Tear"),
     ("<p><del>No</del> <span style=\"display: none\"><span>a</span>b</span>tear</p>", "tear"),
-    ("A<table><tr><td><p>Cyst</p><td><p>absent</p><tr><td>Tear<td><td>X</table>B", "A\nCyst: absent\nTear | | X\nB"),
-    (#"{\rtf1\ansi{\fonttbl{\f0 Arial;}}{\*\generator X;}No \b effusion\b0\par Tear}"#, "No effusion\nTear"),
+    (
+      "A<table><tr><td><p>Cyst</p><td><p>absent</p><tr><td>Tear<td><td>X</table>B",
+      "A\nCyst: absent\nTear | | X\nB"
+    ),
+    (
+      #"{\rtf1\ansi{\fonttbl{\f0 Arial;}}{\*\generator X;}No \b effusion\b0\par Tear}"#,
+      "No effusion\nTear"
+    ),
     (#"{\rtf1\ansi\ansicpg1250 \'b3 \u228? \uc2\u8805\'3e\'3d5}"#, "ł ä ≥5"),
     (#"{\rtf1{\fonttbl{\f1\fcharset204 A;}{\f2\fcharset128 B;}}\f1\'e4\f2\'94\'78}"#, "д肺"),
     (#"{\rtf1{\strike No} {\v hidden}\deleted old\plain tear}"#, "tear"),
-    (#"{\rtf1 A\par\trowd\intbl Cyst\cell absent\cell\row\pard Tear\tab present}"#, "A\nCyst: absent\nTear | present"),
+    (
+      #"{\rtf1 A\par\trowd\intbl Cyst\cell absent\cell\row\pard Tear\tab present}"#,
+      "A\nCyst: absent\nTear | present"
+    ),
   ]
 
   @Test(arguments: markedUp) func markupKeepsItsMeaning(written: String, text: String) throws {

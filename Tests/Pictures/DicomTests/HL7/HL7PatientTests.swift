@@ -14,7 +14,8 @@ import Testing
 
   @Test(arguments: ["A40", "A18", "A34", "A36"]) func eachPairIsAMerge(trigger: String) {
     let read = changes(
-      trigger, "PID|||1||Sample^Ben", "MRG|2||||||Unknown^Man", "PV1|1", "PID|||3", "MRG|4", "MRG|5")
+      trigger, "PID|||1||Sample^Ben", "MRG|2||||||Unknown^Man", "PV1|1", "PID|||3", "MRG|4", "MRG|5"
+    )
     #expect(read.map(\.kind) == [.merge, .merge, .merge])
     #expect(read.map(\.patient.ids) == [["1"], ["3"], ["3"]])
     #expect(read.map(\.former?.ids) == [["2"], ["4"], ["5"]])
@@ -60,9 +61,14 @@ import Testing
 
   @Test(arguments: [
     ("Smith^John^J^III^DR^PHD", "Smith^John^J^DR^III", [String]()),
-    ("Lind^Anna^^^^^M~Berg^Anna^^^^^D~von Berg&von&Berg^Anna^^^^^L", "von Berg^Anna", ["Lind^Anna", "Berg^Anna"]),
+    (
+      "Lind^Anna^^^^^M~Berg^Anna^^^^^D~von Berg&von&Berg^Anna^^^^^L", "von Berg^Anna",
+      ["Lind^Anna", "Berg^Anna"]
+    ),
     ("Lind^Anna^^^^^A", "", ["Lind^Anna"]), ("A\\S\\B=C^D", "A B C^D", []),
-    ("森川^花子^^^^^L^I~モリカワ^ハナコ^^^^^L^P~MORIKAWA^HANAKO^^^^^L^A", "MORIKAWA^HANAKO=森川^花子=モリカワ^ハナコ", []),
+    (
+      "森川^花子^^^^^L^I~モリカワ^ハナコ^^^^^L^P~MORIKAWA^HANAKO^^^^^L^A", "MORIKAWA^HANAKO=森川^花子=モリカワ^ハナコ", []
+    ),
   ])
   func aNameGetsTheOrderOfDICOM(written: String, name: String, others: [String]) throws {
     let read = try patient("PID|||1||\(written)")

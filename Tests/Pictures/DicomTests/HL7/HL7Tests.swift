@@ -12,7 +12,8 @@ import Testing
       ids: ["7", "8"], issuers: ["A", ""], name: "Albers^Anna^^Dr", birthDate: "19580714", sex: "F")
     #expect(results.map(\.accession) == ["A1", "A2", "A3"])
     #expect(results.map(\.order) == ["A1", "A2", "F3"])
-    #expect(results.map(\.texts) == [["Glioma\nH&E stain\nGrade 4\nDone"], ["preliminary"], ["Normal"]])
+    #expect(
+      results.map(\.texts) == [["Glioma\nH&E stain\nGrade 4\nDone"], ["preliminary"], ["Normal"]])
     #expect(results.flatMap(\.statuses) == [.corrected, .preliminary, .final])
     #expect(results.allSatisfy { $0.patient == patient })
     let first = try #require(results.first)
@@ -86,7 +87,8 @@ import Testing
   }
 
   @Test(arguments: [
-    "ZDS|1.2.3^RIS^Application^DICOM", "IPC|||1.2.3", "OBX|2|ST|113014^DICOM Study^DCM||1.2.3||||||O",
+    "ZDS|1.2.3^RIS^Application^DICOM", "IPC|||1.2.3",
+    "OBX|2|ST|113014^DICOM Study^DCM||1.2.3||||||O",
   ])
   func aStudyUIDNamesTheStudyAndIsNoText(segment: String) throws {
     let message = HL7Message(hl7Message("ORU^R01", ["OBR|1", "OBX|1|TX|R||Tear.", segment]))
