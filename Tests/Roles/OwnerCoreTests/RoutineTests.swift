@@ -75,7 +75,8 @@ import Testing
     #expect(
       alarms.first?.detail
         == "token has replaced or withdrawn final reports or diagnoses of 37 studies today; it has"
-        + " no usual level yet, and the bound is 37; see 'sfmedir history --person token --since 1d'"
+        + " no usual level yet, and the bound is 37; see"
+        + " 'sfmedir history --person token --since 1d'"
     )
   }
 
