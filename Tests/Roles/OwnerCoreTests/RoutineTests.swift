@@ -121,6 +121,17 @@ import Testing
     #expect(!alarms.contains { $0.isLoss })
   }
 
+  @Test mutating func aShortenedNameCountsButAFullerOneDoesNot() async throws {
+    fixture = try OwnerFixture { $0.removalsPerDay = 0 }
+    try await fixture.store(all: files(1...1))
+    var update = PatientAnnouncement(kind: .update, numbers: [.init(id: "P1")], name: "Albers^A")
+    let test = self
+    let refusal = await refusalOf { try await test.announce(update, as: "adt") }
+    #expect(refusal?.reason == .tooManyRemovals)
+    update.name = "Albers^Anna^Maria"
+    try await announce(update, as: "adt")
+  }
+
   @Test mutating func aSpentLimitRefusesCorrectionsButNoNewReport() async throws {
     fixture = try OwnerFixture { $0.removalsPerDay = 1 }
     try await fixture.store(all: files(1...3))

@@ -203,7 +203,14 @@ struct AnnouncementPlan {
     guard isNew || former != nil else { return false }
     let fields: [KeyPath<PatientAlias, String>] = [\.name, \.birthDate, \.sex]
     let deletes = fields.contains { new[keyPath: $0].isEmpty && !old[keyPath: $0].isEmpty }
-    if deletes || !PatientMatch.fits(old, new) { draft.patients.rewritten.insert(patient.id) }
+    // Initials fit a name too, but they lose its family name or its given name.
+    let letters = [old, new].map { alias -> Int in
+      let parts = alias.name.prefix { $0 != "=" }.split(separator: "^").prefix(2)
+      return parts.joined().count(where: \.isLetter)
+    }
+    if deletes || letters[1] < letters[0] || !PatientMatch.fits(old, new) {
+      draft.patients.rewritten.insert(patient.id)
+    }
     return try await register.announce(
       isNew ? new : nil, former: former.map { [$0] } ?? [], of: patient.id)
   }
