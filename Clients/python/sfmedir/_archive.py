@@ -211,12 +211,13 @@ class Archive:
             self, labels: pd.DataFrame | Place, *, dry_run: bool = False,
             encoding: str | None = None, sheet: str | None = None,
     ) -> pd.DataFrame:
-        """Sets labels from a table, a CSV file, a workbook or HL7 results, as `label --import`.
+        """Sets labels from a table, a CSV file, a workbook or HL7 messages, as `label --import`.
 
         A column names the target: path, id, file_id, uid, accession, or patient_id with study_date.
         The columns level, frame and box are optional, and the others are labels. Several rows of a
         target, or a list in a cell, give a key several values. A wrong row raises, and no row is
-        imported. Returns what each target covers, and its status. `dry_run` changes nothing.
+        imported. An HL7 message fails alone, with a warning; it raises if no other one is imported.
+        Returns what each target covers, and its status. `dry_run` changes nothing.
         """
         content, params = content_of(labels), as_query({}, encoding=encoding, sheet=sheet)
         paths = digests_of(label_rows(self._http, labels, content, params))

@@ -110,6 +110,9 @@ static const struct {
     {"messages.js", (const unsigned char[]){
 #embed "../WebServer/Page/messages.js" suffix(, 0)
     }},
+    {"waiting.js", (const unsigned char[]){
+#embed "../WebServer/Page/waiting.js" suffix(, 0)
+    }},
     {"forecast.js", (const unsigned char[]){
 #embed "../WebServer/Page/forecast.js" suffix(, 0)
     }},

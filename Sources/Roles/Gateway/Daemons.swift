@@ -75,7 +75,4 @@ extension Site: Daemons {
 extension RPCError {
   /// Whether the object itself is refused, so that a retry cannot succeed.
   var refusesObject: Bool { code == .invalidArgument || reason == .fileTooLarge }
-
-  /// Whether no outage explains the error, so that an object or a message may have caused it.
-  var mayBeCausedByItem: Bool { code == .internalError || code == .dataLoss }
 }

@@ -1,4 +1,5 @@
 import RPC
+import SiteClient
 
 /// Decides which objects of one batch are sent again, and which are refused.
 struct Delivery {

@@ -69,6 +69,8 @@ struct LabelCall {
     }
     if isPreview { return ChangeReply(outcomes: try await plan(in: Draft(at: owner, context))) }
     let reply = try await committer.run(plan)
+    let idle = zip(changes, reply.outcomes).count { $0.waits && !$1.changed && $1.failure == nil }
+    if idle > 0 { owner.noteRoutine(messages: idle, context) }
     context.audit(files: reply.outcomes.filter(\.changed).flatMap(\.ids))
     return reply
   }
@@ -137,16 +139,14 @@ struct LabelCall {
       change.hasWaited = false
       return WaitingEntry(result: change)
     }
-    let erased = try await room.areErased(entries.map { ($0, now) })
-    let refusal = RPCError(
-      .instanceErased,
-      "the patient was erased; if the study is new, import the result after its pictures")
-    for (index, isErased) in zip(early, erased) {
-      outcomes[index] =
-        isErased ? TargetOutcome(failure: ItemFailure(refusal)) : TargetOutcome(isWaiting: true)
+    let erasures = try await room.erasures(of: entries.map { ($0, now) })
+    let text = "the patient was erased; if the study is new, import the result after its pictures"
+    for (index, reason) in zip(early, erasures) {
+      let failure = reason.map { ItemFailure(RPCError($0, text)) }
+      outcomes[index] = TargetOutcome(failure: failure, isWaiting: failure == nil)
     }
     if isPreview { return }
-    try await room.keep(zip(entries, erased).filter { !$1 }.map(\.0))
+    try await room.keep(zip(entries, erasures).filter { $1 == nil }.map(\.0))
   }
 
   /// Throws `PendingImports` if a change has found its value stored by another open import. The

@@ -67,8 +67,9 @@ struct WaitingList {
     -> [WaitingReport]
   {
     var refusals: [[UInt8]: String] = [:]
+    let refused = messages.filter { $0.trouble == .refused && !$0.isMerge }
     let labelling = Labelling(draft: draft, isPreview: true)
-    for part in messages.filter({ $0.trouble == .refused }).parts(of: RowLimits.targets) {
+    for part in refused.parts(of: RowLimits.targets) {
       let outcomes = try await labelling.plan(results: part.map(\.entry.change))
       for (message, outcome) in zip(part, outcomes) {
         guard let error = outcome.failure?.error else { continue }
@@ -86,8 +87,12 @@ struct WaitingList {
         expiresAtMilliseconds: message.trouble == .refused ? 0 : message.expiresAt.milliseconds)
       report.id = message.rows[0].id
       report.isMerge = message.isMerge
-      let overdue = message.trouble == .overdue ? "no pictures have come within 90 days" : ""
-      report.reason = refusals[message.key] ?? overdue
+      switch message.trouble {
+      case .refused?:
+        report.reason = refusals[message.key] ?? "it could not be applied when its pictures came"
+      case .overdue?: report.reason = "no pictures have come within 90 days"
+      case nil: break
+      }
       return report
     }
   }

@@ -76,7 +76,8 @@ struct WaitingReports: Sendable {
     let erased = try await room.areErased(all.map { ($0.entry, $0.receivedAt) })
     for (message, isErased) in zip(all, erased) where isErased { room.end(message) }
     let waiting = zip(all, erased).filter { !$1 }.map(\.0)
-    var absent = waiting.filter(\.isMerge)
+    // Another job delivers merges, and marks those that it cannot apply.
+    var absent = waiting.filter { $0.isMerge && $0.trouble != .refused }
     let labelling = Labelling(draft: draft, command: committer.command.id)
     for part in waiting.filter({ !$0.isMerge }).parts(of: RowLimits.targets) {
       let outcomes = try await labelling.plan(results: part.map(\.entry.change))

@@ -21,13 +21,6 @@ extension Site {
     }
   }
 
-  /// Returns the reports that wait for their studies, the earliest first.
-  package func waitingReports() async throws -> [WaitingReport] {
-    let reports = try await pages(of: ImageOwnerMethods.listWaitingReports, next: \.next).flatMap(
-      \.reports)
-    return reports.sorted { $0.receivedAtMilliseconds < $1.receivedAtMilliseconds }
-  }
-
   /// Removes files in a way that can be undone, or restores them.
   package func remove(_ targets: [SubjectTarget], restoring: Bool = false) async throws
     -> [TargetOutcome]

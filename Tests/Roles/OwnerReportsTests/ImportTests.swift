@@ -167,27 +167,6 @@ import Testing
     #expect(try await statuses(result("A2", "Still not his.")) == [.unmatched])
   }
 
-  @Test func aPassDeliversWhatAnUploadHasMissedAndDropsWhatHasExpired() async throws {
-    let her = try await fixture.study(1, of: .anna)
-    let changes = ["A1", "A2", "A3"].map {
-      LabelChange(
-        target: SubjectTarget(name: .accession($0)), labels: [Label(key: "report", value: "Late.")])
-    }
-    let committer = Committer(.label, at: fixture.owner, .background())
-    try await committer.attempting { draft in
-      try await WaitingChange.keep(changes, in: draft)
-      let token = draft.naming.token(.accession, "A2")
-      let name = try #require(draft.rows(withToken: token).first?.name)
-      var old = try #require(draft[name].value(WaitingPart.self))
-      old.receivedAtMilliseconds -= 91 * 86_400_000
-      draft[name].set(old, parent: nil, tokens: [token])
-      try await committer.commit(draft)
-    }
-    try await fixture.pass("waiting reports")
-    #expect(try await values("report", of: her) == ["Late."])
-    #expect(try await waiting() == ["A3"])
-  }
-
   @Test func anUndoEndsTheWaitAndLeavesNoVersion() async throws {
     let site = try fixture.site
     try await run(result("A1", "Effusion."), at: site)

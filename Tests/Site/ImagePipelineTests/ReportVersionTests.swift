@@ -45,6 +45,64 @@ import Testing
     }
   }
 
+  /// Returns a version as a message brings it.
+  private func sent(
+    _ name: Substring, _ text: String, code: String? = nil,
+    _ edit: (inout ReportEdition) -> Void = { _ in }
+  ) -> [Label] {
+    var labels = change(name)
+    var edition = labels[2].edition ?? ReportEdition()
+    edition.mark = Array(text.utf8.suffix(8))
+    edit(&edition)
+    labels[2] = Label(key: Label.report, value: text, edition: edition)
+    return labels + (code.map { [Label(key: Label.diagnosis, value: $0)] } ?? [])
+  }
+
+  @Test func theZoneAndTheTimeOfSendingOrderVersions() {
+    let pairs = [
+      (
+        sent("aC2", "old", code: "A") { $0.timeSeconds = 100 },
+        sent("aC1", "new", code: "B") { $0.timeSeconds = 200 }
+      ),
+      (
+        sent("aC1", "old", code: "A") { $0.sentAtMilliseconds = 1 },
+        sent("aC1", "new", code: "B") { $0.sentAtMilliseconds = 2 }
+      ),
+    ]
+    for (old, new) in pairs {
+      for order in [[old, new], [new, old]] {
+        let labels = order.reduce([Label]()) { $0.changed(by: $1) }
+        #expect(shown(labels) == "new" && labels[Label.diagnosis] == "B")
+      }
+    }
+  }
+
+  @Test func aResendDoesNotWinAgainstAVersionWithTheSameTimes() {
+    let first = sent("aC1", "left")
+    let stored = [Label]().changed(by: first).changed(by: sent("aC1", "right"))
+    #expect(shown(stored) == "right" && stored.haveSeen(first))
+    #expect(stored.changed(by: first) == stored)
+    #expect(stored.changed(by: sent("aC1", "right") { $0.mark = [9] }) == stored)
+  }
+
+  @Test func aMessageReplacesItsFormerReadingAndOnlyThat() {
+    let procedure = [Label(key: Label.diagnosis, value: "71020")]
+    let stored = [Label]().changed(by: change("aF1") + procedure).changed(by: change("bF2"))
+    let read = stored.changed(by: sent("aF1", "Pneumothorax: absent"))
+    #expect(shown(read) == "<bF2>Pneumothorax: absent" && read[Label.diagnosis] == nil)
+    let later = stored.changed(by: sent("aF3", "More."))
+    #expect(shown(later) == "<aF1><bF2>More." && later[Label.diagnosis] == "71020")
+  }
+
+  @Test func anExportKeepsWhatOrdersVersions() {
+    var edition = ReportEdition(id: "a", date: "20260301", status: .corrected)
+    edition.timeSeconds = 5
+    edition.sentAtMilliseconds = 6
+    edition.mark = [7]
+    edition.earlierMarks = [[8], [9]]
+    #expect(ReportEdition(text: edition.text) == edition)
+  }
+
   @Test func aReportOfFormat1IsCorrectedButItsFormerVersionDoesNotReturn() {
     let stored = change("aC2").map { Label(key: $0.key, value: $0.value) }
     #expect(shown(stored.changed(by: change("aF1"))) == "<aC2>")

@@ -14,7 +14,8 @@ extension Role {
 extension NodeStatusReply {
   var searchLines: [String] {
     recodingLines + encoderLines + attributeLines + sentenceLines
-      + doubtLines + objectorLines + (pixels.map { [$0.line(of: node)] } ?? [])
+      + doubtLines + waitingLines + objectorLines
+      + (pixels.map { [$0.line(of: node)] } ?? [])
   }
 
   private var doubtLines: [String] {
@@ -24,6 +25,17 @@ extension NodeStatusReply {
     guard studiesInDoubt > 0 else { return [] }
     let count = studiesInDoubt == 1 ? "1 study is" : "\(studiesInDoubt) studies are"
     return ["doubts of \(node): \(count) in doubt; decide with 'sfmedir patient show'"]
+  }
+
+  private var waitingLines: [String] {
+    let bound = hasMoreReports ? "at least " : ""
+    let counts = [
+      (refusedReports, "cannot be applied to the pictures that have come"),
+      (overdueReports, "without pictures after 90 days"),
+    ]
+    return counts.filter { $0.0 > 0 }.map { count, trouble in
+      "waiting reports of \(node): \(bound)\(count) \(trouble); see 'sfmedir label --waiting'"
+    }
   }
 
   private var objectorLines: [String] {
@@ -108,6 +120,8 @@ extension NodeStatusReply {
     pixels?.add(to: &line)
     if role == Role.imageOwner.rawValue {
       line["studies_in_doubt"] = doubtsProblem.isEmpty ? JSONValue(studiesInDoubt) : JSONValue.null
+      line["refused_reports"] = JSONValue(refusedReports)
+      line["overdue_reports"] = JSONValue(overdueReports)
       line["heads_with_objectors"] = .array(headsWithObjectors.map { .string($0) })
     }
     if let findings { line["findings"] = .object(findings.cardsJSON) }

@@ -17,7 +17,7 @@ struct LabelCommand: ClusterCommand {
       sfmedir label <target>... <key=value>... [--remove <key>]
       sfmedir label --import <file> [--dry-run] [--remove <key>]
       sfmedir label --export <file>
-      sfmedir label --waiting
+      sfmedir label --waiting [--drop <id>...]
       """,
     discussion: """
       A target is the id of a patient, study, series or file, a UID, an accession number, a stored \
@@ -33,7 +33,8 @@ struct LabelCommand: ClusterCommand {
       is wrong, is ambiguous or contradicts its case, no row is imported.
 
       HL7 results set, correct and withdraw the labels diagnosis and report. The latest statement \
-      wins. A result whose study is not stored yet waits for it for 90 days.
+      wins. Changes and merges of patients (ADT) apply in order with them. A result or a merge \
+      waits if its pictures are not stored yet.
 
       Labels stay at this site. Only a diagnosis goes to the sites that may open the series, if \
       its words are known or approved ('sfmedir admin review'). See docs/formats/labels.md.
@@ -47,14 +48,15 @@ struct LabelCommand: ClusterCommand {
         sfmedir label --import labels.xlsx --dry-run
 
       JSON: a line {"type":"label"} for each target with origin, target, status (changed, \
-      unchanged, waiting, skipped, unmatched, failed), ids, files, remark, unread, replaced, \
-      error, advice, code, reason; then one {"type":"summary"} with the number for each status, \
-      and command_id or dry_run. With --export only one {"type":"summary"} with path, files, \
-      patients. With --waiting a line {"type":"waiting"} for each report with accession, \
-      patient_ids, received_at_milliseconds, expires_at_milliseconds.
+      unchanged, waiting, doubt, skipped, unmatched, failed), ids, files, remark, unread, \
+      replaced, error, advice, code, reason; then one {"type":"summary"} with the number for each \
+      status, unused, and command_id or dry_run. With --export only one {"type":"summary"} with \
+      path, files, patients. With --waiting a line {"type":"waiting"} for each message with id, \
+      accession, patient_ids, is_merge, reason, received_at_milliseconds, \
+      expires_at_milliseconds; with --drop a line {"type":"waiting"} with id and dropped.
 
-      Exit codes: 0; 1 some targets are unmatched or failed; 65 a file is invalid; 66 the only \
-      target is unmatched.
+      Exit codes: 0; 1 some targets are unmatched, failed or in doubt; 65 a file is invalid; 66 \
+      the only target is unmatched.
       """)
 
   @Argument(help: ArgumentHelp("Targets, and labels as key=value.", valueName: "target"))
@@ -79,7 +81,12 @@ struct LabelCommand: ClusterCommand {
   var imported: [String] = []
   @Flag(help: "With --import: show what would change, and change nothing.") var dryRun = false
   @OptionGroup var reading: TableOptions
-  @Flag(help: "List the HL7 results that wait for their studies.") var waiting = false
+  @Flag(help: "List the HL7 results and merges that wait for their pictures.") var waiting = false
+
+  @Option(
+    parsing: .upToNextOption,
+    help: ArgumentHelp("With --waiting: drop these messages for good.", valueName: "id"))
+  var drop: [String] = []
 
   @Option(
     help: ArgumentHelp(
@@ -126,6 +133,9 @@ struct LabelCommand: ClusterCommand {
     guard export == nil && !waiting || labels.isEmpty && level == nil else {
       throw ValidationError("--export and --waiting take no labels and no level")
     }
+    guard drop.isEmpty || waiting, drop.allSatisfy({ IDPrefix($0) != nil }) else {
+      throw ValidationError("--drop needs --waiting, and ids from its list")
+    }
     guard !imported.isEmpty || !dryRun && reading.encoding == nil && reading.sheet == nil else {
       throw ValidationError("--dry-run, --encoding and --sheet need --import")
     }
@@ -163,7 +173,7 @@ struct LabelCommand: ClusterCommand {
         }
       rows.append(LabelAssignment(target: target, labels: []))
     }
-    for index in rows.indices where rows[index].skipped.isEmpty {
+    for index in rows.indices where rows[index].skipped.isEmpty && rows[index].takesLabels {
       rows[index].labels = rows[index].labels.filter { given[$0.key] == nil } + given
       if let level, rows[index].level == .unspecified { rows[index].level = level }
       if rows[index].labels.isEmpty { rows[index].skipped = "the row has no label" }
@@ -175,7 +185,10 @@ struct LabelCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     if let export { return try await write(export, output) }
-    if waiting { return try await listWaiting(output) }
+    if waiting {
+      let sheet = WaitingSheet(owner: try await connection.site(.imageOwner, output), output: output)
+      return try await drop.isEmpty ? sheet.list() : sheet.drop(drop.compactMap { IDPrefix($0) })
+    }
     var rows = try rows(output)
     let skipped = rows.filter { !$0.skipped.isEmpty }
     for row in skipped.prefix(Self.namedSkips) {
@@ -185,9 +198,14 @@ struct LabelCommand: ClusterCommand {
       for part in row.unread { output.remark("\(row.origin): not imported: \(part)") }
     }
     guard rows.count > skipped.count else {
+      let files = printable(imported.joined(separator: ", "))
+      guard rows.contains(where: { $0.message != nil }) else {
+        throw CommandFailure(
+          .badInput, "\(files): no row has a label", advice: "add a column such as diagnosis")
+      }
       throw CommandFailure(
-        .badInput, "\(printable(imported.joined(separator: ", "))): no row has a label",
-        advice: "add a column such as diagnosis; HL7 results need a text or a code")
+        .badInput, "\(files): no message has anything that the archive uses",
+        advice: "it takes results with a text or a code (ORU, MDM), and changes of patients (ADT)")
     }
     let owner = try await connection.site(.imageOwner, output)
     guard imported.isEmpty else { return try await importRows(rows, at: owner, output) }
@@ -231,21 +249,6 @@ struct LabelCommand: ClusterCommand {
     let report = LabelReport(rows: rows, results: done.results, noun: "row")
     if done.isRefused { throw report.refusal(output) }
     return dryRun ? report.printPreview(to: output) : report.print(as: owner.command, to: output)
-  }
-
-  private func listWaiting(_ output: Output) async throws -> ExitStatus {
-    let reports = try await connection.site(.imageOwner, output).waitingReports()
-    var table = Table(["ACCESSION", "PATIENT", "RECEIVED", "EXPIRES"].map { Table.Column($0) })
-    for report in reports {
-      output.emit(JSONObject("waiting", of: report))
-      let times = [report.receivedAtMilliseconds, report.expiresAtMilliseconds]
-      table.add(
-        [report.accession, report.patientIDs.joined(separator: ", ")].map(printable)
-          + times.map { Units.time(milliseconds: $0) })
-    }
-    if !reports.isEmpty { output.print(table) }
-    output.print("\(Units.count(reports.count, "report")) waiting")
-    return .success
   }
 
   private func write(_ path: String, _ output: Output) async throws -> ExitStatus {

@@ -26,13 +26,27 @@ struct LabelReport {
     if rows.count == 1, changed.isEmpty, let failure = failures.first { return failure.status }
     let concernsWaiting = results.contains { [.changed, .waiting].contains($0.status) }
     let nothing = concernsWaiting ? "no stored label" : "nothing"
-    let start =
-      changed.isEmpty ? "\(nothing) has changed" : "labels of \(Self.text(changed)) changed"
+    let start = changes.isEmpty ? "\(nothing) has changed" : "\(changes) changed"
     output.print(sentence(beginning: start))
-    if !changed.isEmpty || results.contains(where: { $0.status == .waiting }) {
+    if !changes.isEmpty || results.contains(where: { [.waiting, .doubt].contains($0.status) }) {
       output.printUndo(of: command)
     }
-    return failures.isEmpty ? .success : .someFailed
+    return status
+  }
+
+  private var status: ExitStatus {
+    failures.isEmpty && !results.contains(where: \.needsAttention) ? .success : .someFailed
+  }
+
+  /// What changes, such as "1 patient and labels of 2 studies", or an empty text.
+  private var changes: String {
+    let labelled = Set(results.flatMap(\.changedIDs))
+    let announced = zip(rows, results).filter { $0.announcement != nil && $1.status == .changed }
+    let patients = Set(announced.map(\.0.target)).count
+    let parts =
+      (patients == 0 ? [] : [Units.count(patients, "patient")])
+      + (labelled.isEmpty ? [] : ["labels of \(Self.text(labelled))"])
+    return parts.joined(separator: " and ")
   }
 
   /// Prints what an import would change, and returns the exit code that it would have.
@@ -43,15 +57,13 @@ struct LabelReport {
     let changing = zip(rows, results).filter { $1.status == .changed }
     for (row, result) in changing.prefix(Self.shownChanges) {
       let former = result.replaced.isEmpty ? "" : " (replaces \(result.replaced))"
-      output.print(printable("\(row.place): \(row.labels.preview)\(former)"))
+      output.print(printable("\(row.place): \(row.preview)\(former)"))
     }
     if changing.count > Self.shownChanges {
       output.print("and \(Units.count(changing.count - Self.shownChanges, "more row"))")
     }
-    let changed = Set(results.flatMap(\.changedIDs))
-    let start = changed.isEmpty ? "nothing" : "labels of \(Self.text(changed))"
-    output.print(sentence(beginning: "\(start) would change"))
-    return failures.isEmpty ? .success : .someFailed
+    output.print(sentence(beginning: "\(changes.isEmpty ? "nothing" : changes) would change"))
+    return status
   }
 
   /// Prints the rows that keep the whole import from being made, and returns its failure.
@@ -71,7 +83,7 @@ struct LabelReport {
       output.emit(Self.line(of: row, result))
     }
     output.fail(items: failures)
-    return results.summary
+    return results.summary(of: rows)
   }
 
   private static func line(of row: LabelAssignment, _ result: LabelResult) -> JSONObject {
@@ -87,6 +99,7 @@ struct LabelReport {
     if !changed.isEmpty, !unchanged.isEmpty { parts.append("\(Self.text(unchanged)) unchanged") }
     let counts = [
       ("waiting for pictures", results.count { $0.status == .waiting }),
+      ("in doubt (see 'sfmedir patient show')", results.count { $0.status == .doubt }),
       ("skipped", results.count { $0.status == .skipped }),
       ("failed", results.count { $0.failure != nil }),
     ]

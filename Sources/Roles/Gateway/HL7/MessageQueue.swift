@@ -1,6 +1,7 @@
 import Base
 import Dicom
 import RPC
+import SiteClient
 
 /// The order in which spooled HL7 messages go to the owner.
 ///

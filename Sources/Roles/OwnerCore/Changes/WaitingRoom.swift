@@ -3,6 +3,7 @@ import Cases
 import Dicom
 import ImagePipeline
 import Messages
+import RPC
 import SiteMessages
 import SiteRules
 
@@ -174,6 +175,14 @@ package struct WaitingRoom {
   package func areErased(_ messages: [(entry: WaitingEntry, received: Timestamp)]) async throws
     -> [Bool]
   {
+    try await erasures(of: messages).map { $0 != nil }
+  }
+
+  /// Returns for each message the reason with which an erasure keeps it out, if any:
+  /// `InstanceErased`, or `ErasureInDoubt` if it may be later or of somebody else.
+  package func erasures(of messages: [(entry: WaitingEntry, received: Timestamp)]) async throws
+    -> [Reason?]
+  {
     let rules = messages.map { entry, received -> [ErasureRule] in
       let arrival = Int(received.milliseconds / 86_400_000)
       let day = min(arrival, CalendarDay(entry.change.labels[Label.date])?.number ?? arrival)
@@ -184,13 +193,15 @@ package struct WaitingRoom {
         }
       }
     }
-    if rules.allSatisfy(\.isEmpty) { return rules.map { _ in false } }
+    if rules.allSatisfy(\.isEmpty) { return rules.map { _ in nil } }
     try await draft.load([], .samples, typed: [KeptOut.keysRow.id])
-    var verdicts: [Bool] = []
+    var verdicts: [Reason?] = []
     for own in rules {
-      var isErased = false
-      for rule in own where !isErased { isErased = try await rule.refusal() != nil }
-      verdicts.append(isErased)
+      var reason: Reason?
+      for rule in own where reason != .instanceErased {
+        reason = try await rule.refusal()?.reason ?? reason
+      }
+      verdicts.append(reason)
     }
     return verdicts
   }

@@ -89,6 +89,8 @@ struct Route: Sendable {
     Route("GET /api/messages") { try await MessageRoutes(context: $0).list() },
     Route("POST /api/messages/retry") { try await MessageRoutes(context: $0).retry() },
     Route("POST /api/messages/discard") { try await MessageRoutes(context: $0).discard() },
+    Route("GET /api/waiting-reports") { try await WaitingRoutes(context: $0).list() },
+    Route("POST /api/waiting-reports/drop") { try await WaitingRoutes(context: $0).drop() },
     Route("GET /api/findings") { try await FindingRoutes(context: $0).describe() },
     Route("PATCH /api/findings") { try await FindingRoutes(context: $0).change() },
     Route("POST /api/tables") { try await TableRoutes(context: $0).read() },

@@ -58,10 +58,16 @@ struct TableRoutes {
         return try await send([Self.json(problem: error)])
       }
       try await send(zip(file.rows, report.results).lazy.map(Self.json))
-      var summary = report.results.summary
-      summary["refused"] = .bool(report.isRefused)
+      var summary = report.results.summary(of: file.rows)
+      // Messages fail alone, but a sender of one message must not take its failure for a success.
+      let statuses = Set(report.results.map(\.status))
+      let isRefused =
+        report.isRefused
+        || statuses.contains(.failed) && statuses.isSubset(of: [.failed, .unmatched, .skipped])
+      summary["refused"] = .bool(isRefused)
+      summary["complete"] = .bool(!isRefused && !report.results.contains(where: \.needsAttention))
       summary["remarks"] = JSONValue(file.remarks)
-      summary["command_id"] = .string(isPreview || report.isRefused ? "" : "\(site.command)")
+      summary["command_id"] = .string(isPreview || isRefused ? "" : "\(site.command)")
       try await send([summary])
     }
   }
@@ -129,7 +135,9 @@ struct TableRoutes {
     var file = try LabelFile(bytes, named: "", options)
     file.rows = file.rows.compactMap { written in
       var row = written
-      if row.labels.isEmpty, row.skipped.isEmpty { row.skipped = "the row has no label" }
+      if row.takesLabels, row.labels.isEmpty, row.skipped.isEmpty {
+        row.skipped = "the row has no label"
+      }
       guard case .path(let path) = row.target, let known = digests[path] else { return row }
       row.found = known.map { FoundFiles([FoundFiles.File(digest: $0)]) }
       return known == nil ? nil : row
@@ -167,7 +175,7 @@ struct TableRoutes {
 
   private static func json(_ row: LabelAssignment, _ result: LabelResult) -> JSONObject {
     var line = result.json(of: row)
-    line["labels"] = .string(row.labels.preview.shortened(toBytes: 300))
+    line["labels"] = .string(row.preview.shortened(toBytes: 300))
     line["counts"] = .counts(result.counts)
     if let failure = result.failure { line["error"] = .string(failure.message) }
     return line

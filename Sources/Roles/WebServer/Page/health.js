@@ -6,6 +6,7 @@ import { forecast } from "/forecast.js";
 import { sheet } from "/lists.js";
 import { messageSections } from "/messages.js";
 import { mirrorSection } from "/mirror.js";
+import { waitingSection } from "/waiting.js";
 
 const REFRESH_MILLISECONDS = 5000;
 const BACKLOGS = {
@@ -73,14 +74,15 @@ export async function announceAlarms() {
 export function health({ signal }) {
   hideAlarms();
   const messages = messageSections(signal);
-  const view = sheet("Health", "health", signal, (state) => draw(state, messages));
+  const reports = waitingSection(signal);
+  const view = sheet("Health", "health", signal, (state) => draw(state, messages, reports));
   const refresh = () =>
     setTimeout(() => signal.aborted || view.load().then(refresh), REFRESH_MILLISECONDS);
   view.ready.then(refresh);
   return view;
 }
 
-function draw(state, messages) {
+function draw(state, messages, reports) {
   const todo = problems(state);
   const waiting = Object.entries(BACKLOGS).filter(([key]) => state.backlogs[key] > 0);
   const backlog = ([key, text]) =>
@@ -92,6 +94,7 @@ function draw(state, messages) {
     h("h2", "Alarms and faults"),
     todo.length ? todo : h("p.muted", "None is known."),
     (state.daemons ?? []).map(messages),
+    reports,
     state.mirrors.map(mirrorSection),
     state.slaves.length > 0 && [
       h("h2", "Slaves"),

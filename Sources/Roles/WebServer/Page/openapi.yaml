@@ -422,6 +422,34 @@ paths:
       responses:
         <<: *problems
         "200": {description: It is deleted., content: {application/json: {schema: {type: object, required: [discarded], properties: {discarded: {type: integer}}}}}}
+  /api/waiting-reports:
+    get:
+      operationId: listWaitingReports
+      summary: The waiting HL7 results and merges that need a person; it needs the role uploader
+      responses:
+        <<: *problems
+        "200":
+          description: At most 64 that do not fit their pictures, and 64 whose pictures are overdue.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [reports]
+                properties:
+                  reports: {<<: *objects, description: "Each has id, accession, patient_ids, is_merge, reason, received_at_milliseconds and expires_at_milliseconds, which is 0 if only a person drops it."}
+  /api/waiting-reports/drop:
+    post:
+      operationId: dropWaitingReport
+      summary: Drop a waiting HL7 result or merge for ever; it needs the role uploader
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [id], additionalProperties: false,
+                     properties: {id: {type: string, pattern: "^[0-9a-f]{32}$"}}}
+      responses:
+        <<: *problems
+        "200": {description: It is dropped., content: {application/json: {schema: {type: object, required: [dropped], properties: {dropped: {type: integer}}}}}}
   /api/search:
     post:
       operationId: search
@@ -761,7 +789,7 @@ paths:
     post:
       operationId: importLabels
       summary: Import a file of labels, or preview that
-      description: It needs the role uploader, and takes the files of /api/tables. If a row of a table fails, no row is imported. An import goes on if the client leaves, and may be repeated. If it breaks off, the archive takes its labels back.
+      description: It needs the role uploader, and takes the files of /api/tables. If a row of a table fails, no row is imported. An HL7 result or change of a patient fails alone. An import goes on if the client leaves, and may be repeated. If it breaks off, the archive takes its changes back.
       parameters:
         - *encoding
         - *sheet
@@ -775,9 +803,10 @@ paths:
         "200":
           description: >-
             Lines of JSON. Those of the type progress have stage, done and total. Then each row has a line of the type label, with origin,
-            target, status (changed, unchanged, waiting, skipped, unmatched, failed), ids, files, counts, labels, and perhaps replaced,
-            remark, unread and error. The last line is a summary with the number for each status, refused, remarks and command_id; or it
-            is a problem. Only a summary that is not refused says that the rows are imported.
+            target, status (changed, unchanged, waiting, doubt, skipped, unmatched, failed), ids, files, counts, labels, and perhaps replaced,
+            remark, unread and error. The last line is a summary with the number for each status, unused (the number of HL7 messages
+            of each unused type), refused, complete, remarks and command_id; or it is a problem. With refused, nothing is imported. Only
+            with complete has no row failed, stayed unmatched, or become a doubt.
           content: {application/x-ndjson: {}}
   /api/cohorts:
     post:

@@ -5,7 +5,8 @@ import { button, counted, dialog, field, fill, h, reload, sentences, table } fro
 import { askToAdd, askToExport } from "./lists.js";
 
 /**
- * @typedef {"changed" | "unchanged" | "waiting" | "skipped" | "unmatched" | "failed"} Status
+ * @typedef {"changed" | "unchanged" | "waiting" | "doubt" | "skipped" | "unmatched"
+ *   | "failed"} Status
  * @typedef {{type: "label", origin: string, target: string, status: Status, labels: string,
  *   replaced?: string, error?: string, remark?: string, unread?: string[]}} Row
  * @typedef {Record<Status, number> & {type: "summary", refused: boolean, remarks: string[],
@@ -24,6 +25,7 @@ const SHOWN_ROWS = 100;
 const GROUPS = [
   ["failed", "cannot be imported"],
   ["unmatched", "without a stored case"],
+  ["doubt", "for staff to decide"],
   ["changed", "to change"],
   ["waiting", "to wait for pictures"],
   ["skipped", "skipped"],
@@ -165,7 +167,7 @@ class TableDialog {
         return;
       }
       const report = await this.send({ preview: "true" }, signal);
-      const namesOnly = report.rows.every((row) => !row.labels && !row.unread);
+      const namesOnly = report.rows.every((row) => row.target && !row.labels && !row.unread);
       if (!isFirst || !namesOnly || !session.opensFiles()) return this.showPreview(report);
       this.use.value = "cohort";
       await this.check();
@@ -213,7 +215,7 @@ class TableDialog {
       return group(title, titles, shown.map(cellsOf), own.length, open);
     });
     const lacksFiles = rows.some((row) => row.error?.startsWith("there is no file "));
-    const count = summary.changed + summary.waiting;
+    const count = summary.changed + summary.waiting + summary.doubt;
     fill(
       this.body,
       summary.refused &&
@@ -267,16 +269,18 @@ class TableDialog {
         if (!this.node.open) offerUndo(sentences(error), () => undoCommand(command), true);
         throw error;
       });
-      const { changed, waiting, unmatched, failed, refused } = report.summary;
+      const { changed, waiting, doubt, unmatched, failed, refused } = report.summary;
       if (refused && this.node.open) return this.showPreview(report);
       const left = unmatched + failed;
       const parts = [
         refused ? "Nothing was imported" : `Imported ${counted(changed, "row")}`,
-        !refused && waiting > 0 && `${counted(waiting, "report")} will wait for pictures`,
+        !refused && waiting > 0 && `${counted(waiting, "row")} will wait for pictures`,
+        doubt > 0 && `${counted(doubt, "change")} of patients in doubt`,
         left > 0 && `${counted(left, "row")} not imported`,
       ];
       this.node.close();
-      offerUndo(`${parts.filter(Boolean).join("; ")}.`, () => undoCommand(command), left > 0);
+      const text = `${parts.filter(Boolean).join("; ")}.`;
+      offerUndo(text, () => undoCommand(command), left + doubt > 0);
       reload();
     });
   }

@@ -22,11 +22,8 @@ package struct LabelAssignment: Equatable, Sendable {
   package var isVerbatim = false
   /// The labels to set. A label without a value removes its key.
   package var labels: [Label]
-  /// The Patient IDs from an HL7 result, as a guard against labelling the wrong patient: the
-  /// patient of `target` must have one of them. An empty list allows any patient.
-  package var patientIDs: [String] = []
-  /// What else an HL7 result says about its patient. The stored files must not contradict it.
-  package var described: PatientDescription?
+  /// What the entry has from an HL7 message. Such an entry fails alone.
+  package var message: MessagePart?
   /// The reason why this entry of a file of labels is ignored, or an empty string if its labels are
   /// to be set.
   package var skipped = ""
@@ -40,11 +37,23 @@ package struct LabelAssignment: Equatable, Sendable {
     self.labels = labels
   }
 
-  /// Whether the entry is an HL7 result. It stands alone, and waits for its study.
-  package var isResult: Bool { described != nil }
+  package var announcement: PatientAnnouncement? {
+    if case .announcement(let announcement) = message?.content { return announcement }
+    return nil
+  }
+
+  /// Whether the entry is to set labels, and not to change a patient or to name a defect.
+  package var takesLabels: Bool {
+    guard let message else { return true }
+    if case .result = message.content { return true }
+    return false
+  }
+
+  /// What the entry changes, for people.
+  package var preview: String { announcement?.preview ?? labels.preview }
 
   /// A text that identifies this entry in messages.
-  package var place: String { (origin.isEmpty ? "" : "\(origin): ") + target.text }
+  package var place: String { [origin, target.text].filter { !$0.isEmpty }.joined(separator: ": ") }
 
   /// Says that nothing stored has the target's name.
   package var absence: String {
@@ -52,8 +61,6 @@ package struct LabelAssignment: Equatable, Sendable {
     case .path(let path) where found == nil: "there is no file \(path)"
     case .accession(let word) where origin.isEmpty && IDPrefix(word) != nil:
       "nothing stored has the id or the accession number \(word)"
-    case .accession(let number) where !patientIDs.isEmpty:
-      "no stored study of the patient in PID-3 has the accession number \(number)"
     default: target.absence
     }
   }
@@ -77,20 +84,20 @@ package struct FoundFiles: Equatable, Sendable {
   package init(_ files: [File]) { self.files = files }
 }
 
-/// A table of labels or a file of HL7 results (docs/formats/labels.md).
+/// A table of labels or a file of HL7 messages (docs/formats/labels.md).
 package struct LabelFile: Sendable {
   package var rows: [LabelAssignment]
   /// What a person should know about how the cells were read.
   package private(set) var remarks: [String] = []
 
-  /// Parses a file. Throws if any row is invalid.
+  /// Parses a file. Throws if a row of a table is invalid, or every message is malformed.
   ///
   /// - Parameter name: the file's name, with which each row's origin begins. It may be empty.
   package init(_ bytes: [UInt8], named name: String, _ options: InputTable.Options)
     throws(TableError)
   {
     func origin(_ line: Int) -> String { name.isEmpty ? "line \(line)" : "\(name) line \(line)" }
-    guard HL7Result.areIn(bytes) else {
+    guard HL7Message.areIn(bytes) else {
       let table = try LabelTable(bytes, options)
       remarks = table.remarks
       rows = table.rows.map { written in
@@ -104,28 +111,29 @@ package struct LabelFile: Sendable {
       }
       return
     }
-    let results: [HL7Result]
-    do { results = try HL7Result.read(bytes, encoding: options.encoding) } catch {
+    let messages: [HL7Message]
+    do { messages = try HL7Message.all(in: bytes, encoding: options.encoding) } catch {
       throw TableError(line: error.line, error.rule)
     }
-    rows = []
-    for result in results { rows.append(try Self.row(of: result, origin: origin(result.line))) }
-  }
-
-  private static func row(of result: HL7Result, origin: String) throws(TableError)
-    -> LabelAssignment
-  {
-    var row = LabelAssignment(target: .accession(result.accession), labels: result.labels)
-    do { try row.labels.checkAsChange() } catch {
-      throw TableError(line: result.line, error.description)
+    var defects: [HL7Error] = []
+    for case .malformed(let error) in messages.map(\.content) { defects.append(error) }
+    if let first = defects.first, defects.count == messages.count {
+      throw TableError(line: first.line, first.rule)
     }
-    row.unread = result.unread
-    row.origin = origin
-    let patient = result.patient
-    row.patientIDs = patient.ids
-    row.described = PatientDescription(
-      name: patient.name, birthDate: patient.birthDate, sex: patient.sex, issuers: patient.issuers)
-    row.skipped = result.skipped
-    return row
+    rows = messages.flatMap { $0.rows(origin: origin) }
+    let unused = rows.unusedTypes.map { "\($0.count) \($0.type)" }
+    if unused.isEmpty { return }
+    remarks = ["messages of unused types are skipped: \(unused.prefix(20).joined(separator: ", "))"]
+  }
+}
+
+extension [LabelAssignment] {
+  /// The number of HL7 messages of each type that changes nothing, sorted by type.
+  package var unusedTypes: [(type: String, count: Int)] {
+    var counts: [String: Int] = [:]
+    for case .unused(let type) in compactMap({ $0.message?.content }) {
+      counts[type, default: 0] += 1
+    }
+    return counts.sorted { $0.key < $1.key }.map { (type: $0.key, count: $0.value) }
   }
 }

@@ -7,7 +7,8 @@ import SiteMessages
 
 /// Imports the rows of files of labels, either all or none (docs/formats/labels.md#import).
 ///
-/// A preview of all rows comes first, so that a wrong row stops the import before its first change.
+/// A preview of the tables comes first, so that a wrong row stops the import before its first
+/// change. An HL7 message fails alone.
 /// If the import breaks off later, the owner takes its changes back, even if this process dies.
 package struct LabelImport: Sendable {
   package enum Stage: String, Sendable { case checking, changing }
@@ -47,6 +48,8 @@ package struct LabelImport: Sendable {
     let abandon: @Sendable () async throws -> Bool
     /// The time between two renewals. The owner ends an import after 25 s without one.
     var renewalPause = Duration.seconds(5)
+    /// The calls for HL7 messages, if the import has any.
+    var messages: (preview: MessageRun.Calls, change: MessageRun.Calls)?
   }
 
   private let rows: [LabelAssignment]
@@ -72,15 +75,27 @@ package struct LabelImport: Sendable {
     }
     markContradictions(in: &outcomes, of: steps)
     let previewed = LabelResult.all(for: rows, steps, outcomes)
-    let unmatched = rows.indices.filter { previewed[$0].status == .unmatched }
+    let unmatched = rows.indices.filter {
+      previewed[$0].status == .unmatched && rows[$0].message == nil
+    }
     let suggestions = try await labeller.suggestions(for: unmatched.map { rows[$0].target })
     let isRefused = refusal(in: outcomes, of: steps) != nil
-    if !isPreview, !isRefused, outcomes.contains(where: { $0.changed || $0.isWaiting }) {
+    let hasWork =
+      outcomes.contains(where: \.changed)
+      || rows.contains { $0.message != nil && $0.skipped.isEmpty }
+    var ofMessages: [LabelResult] = []
+    if !isPreview, !isRefused, hasWork {
       let chosen = steps.indices.filter { outcomes[$0].failure == nil }
       let answers = try await change(chosen.map { steps[$0] }, progress)
-      for (index, answer) in zip(chosen, answers) { outcomes[index] = answer }
+      for (index, answer) in zip(chosen, answers.outcomes) { outcomes[index] = answer }
+      ofMessages = answers.ofMessages
+    } else {
+      ofMessages = try await applyMessages(.preview, progress)
     }
     var results = LabelResult.all(for: rows, steps, outcomes)
+    for (index, result) in zip(rows.indices.filter { rows[$0].message != nil }, ofMessages) {
+      results[index] = result
+    }
     for index in unmatched where results[index].status == .unmatched {
       guard let text = suggestions[rows[index].target] else { continue }
       results[index].failure = RPCError(.notStored, "\(rows[index].absence); \(text)")
@@ -88,8 +103,18 @@ package struct LabelImport: Sendable {
     return Report(results: results, isRefused: isRefused)
   }
 
+  private func applyMessages(_ mode: MessageRun.Mode, _ progress: Progress) async throws
+    -> [LabelResult]
+  {
+    guard let calls = transaction.messages else { return [] }
+    let isPreview = mode == .preview
+    return try await MessageRun.apply(
+      rows.filter { $0.message != nil }, by: isPreview ? calls.preview : calls.change, mode
+    ) { try await progress(isPreview ? .checking : .changing, $0, $1) }
+  }
+
   private func change(_ steps: [Labeller.Step], _ progress: Progress) async throws
-    -> [TargetOutcome]
+    -> (outcomes: [TargetOutcome], ofMessages: [LabelResult])
   {
     try await transaction.take(.begin)
     let workers = Workers(logger: Logger(label: "import") { _ in SwiftLogNoOpLogHandler() })
@@ -100,14 +125,19 @@ package struct LabelImport: Sendable {
       return .idle
     }
     do {
+      // Tables and messages apply in the order in which their files begin.
+      let tablesLead = rows.first?.message == nil
+      var ofMessages: [LabelResult] = []
+      if !tablesLead { ofMessages = try await applyMessages(.whole, progress) }
       let outcomes = try await transaction.labeller.send(steps, of: rows, .change) {
         try await progress(.changing, $0, $1)
       }
       // Rows of different calls can exceed a limit together, and others may have changed a case.
       if let error = refusal(in: outcomes, of: steps) { throw error }
+      if tablesLead { ofMessages = try await applyMessages(.whole, progress) }
       try await transaction.take(.finish)
       await workers.stop()
-      return outcomes
+      return (outcomes, ofMessages)
     } catch {
       await workers.stop()
       // The undo must run although the caller may be cancelled.
@@ -116,9 +146,9 @@ package struct LabelImport: Sendable {
     }
   }
 
-  /// Returns the first failure of a table's row. An HL7 result fails alone.
+  /// Returns the first failure of a table's row.
   private func refusal(in outcomes: [TargetOutcome], of steps: [Labeller.Step]) -> RPCError? {
-    for (step, outcome) in zip(steps, outcomes) where !rows[step.row].isResult {
+    for (step, outcome) in zip(steps, outcomes) {
       guard let error = outcome.failure?.error, !outcome.isUnmatched else { continue }
       return RPCError(.unusableLabels, "\(rows[step.row].place): \(error.message)")
     }
@@ -129,7 +159,7 @@ package struct LabelImport: Sendable {
   /// name for it. The later row would silently replace the earlier one.
   private func markContradictions(in outcomes: inout [TargetOutcome], of steps: [Labeller.Step]) {
     var earlier: [[UInt8]: [Int]] = [:]
-    for (index, step) in steps.enumerated() where !rows[step.row].isResult {
+    for (index, step) in steps.enumerated() {
       let row = rows[step.row]
       for id in outcomes[index].ids where outcomes[index].failure == nil {
         for other in earlier[id, default: []].suffix(Label.maximumCount).map({ rows[$0] }) {
@@ -150,6 +180,10 @@ extension LabelImport.Transaction {
     labeller = Labeller(call: { changes, isVerbatim, _ in
       try await site.label(changes, verbatim: isVerbatim, importID: ticket.id)
     })
+    messages = (
+      preview: MessageRun.Calls(at: site, isPreview: true),
+      change: MessageRun.Calls(at: site, isPreview: false, importID: ticket.id)
+    )
     take = { step in
       switch step {
       // The owner first waits for an earlier run of the same command.

@@ -7,7 +7,7 @@ import SiteMessages
 /// What the labels of one ``LabelAssignment`` have changed, or would change.
 package struct LabelResult: Sendable {
   package enum Status: String, CaseIterable, Sendable {
-    case changed, unchanged, waiting, skipped, unmatched, failed
+    case changed, unchanged, waiting, doubt, skipped, unmatched, failed
   }
 
   /// The ids of the patients, studies, series or files that the row has matched.
@@ -27,12 +27,45 @@ package struct LabelResult: Sendable {
   package internal(set) var failure: RPCError?
   private var hasChanged = false
   private var isWaiting = false
-  private var isSkipped = false
+  private var isInDoubt = false
+  /// Why the row is skipped, or an empty text.
+  private var skipped = ""
 
   package var status: Status {
-    if isSkipped { return .skipped }
+    if !skipped.isEmpty { return .skipped }
     if let failure { return failure.reason == .notStored ? .unmatched : .failed }
+    if isInDoubt { return .doubt }
     return isWaiting ? .waiting : hasChanged ? .changed : .unchanged
+  }
+
+  /// Whether the row has not taken effect, and needs a person.
+  package var needsAttention: Bool { [.doubt, .unmatched, .failed].contains(status) }
+
+  init(skipped: String) { self.skipped = skipped }
+
+  /// Creates the result of an HL7 result.
+  init(_ outcome: TargetOutcome) {
+    add(outcome)
+    // A result whose study is not stored waits instead.
+    if outcome.isUnmatched {
+      failure = RPCError(.notStored, "the study of this result is stored under another Patient ID")
+    }
+  }
+
+  /// Creates the result of a change of a patient.
+  init(_ outcome: AnnouncementOutcome) {
+    failure = outcome.failure?.error
+    ids = outcome.patientIDs.compactMap { Subject($0) }
+    counts.patients = UInt64(ids.count)
+    hasChanged = outcome.result == .applied
+    isWaiting = outcome.result == .waiting
+    isInDoubt = outcome.result == .doubted
+    guard outcome.result != .ignored else {
+      skipped = "the archive has no pictures of this patient"
+      return
+    }
+    remark = outcome.remark
+    if isInDoubt, remark.isEmpty { remark = "staff must decide about this change of a patient" }
   }
 
   /// Returns the result of each row, from the outcomes of its steps.
@@ -41,7 +74,7 @@ package struct LabelResult: Sendable {
   )
     -> [LabelResult]
   {
-    var results = rows.map { LabelResult(isSkipped: !$0.skipped.isEmpty) }
+    var results = rows.map { LabelResult(skipped: $0.skipped) }
     for (step, outcome) in zip(steps, outcomes) { results[step.row].add(outcome) }
     for index in rows.indices where results[index].status == .unchanged {
       guard results[index].ids.isEmpty else { continue }
@@ -77,7 +110,7 @@ package struct LabelResult: Sendable {
       "status": .string(status.rawValue), "files": JSONValue(counts.files),
       "ids": JSONValue(ids.map(\.bytes.hex)),
     ]
-    if isSkipped { line["error"] = .string(row.skipped) }
+    if !skipped.isEmpty { line["error"] = .string(skipped) }
     if !row.unread.isEmpty { line["unread"] = JSONValue(row.unread) }
     if !remark.isEmpty { line["remark"] = .string(remark) }
     if !replaced.isEmpty { line["replaced"] = .string(replaced) }
@@ -86,12 +119,16 @@ package struct LabelResult: Sendable {
 }
 
 extension [LabelResult] {
-  /// The line of JSON that ends a report: the number of rows with each status.
-  package var summary: JSONObject {
+  /// The line of JSON that ends a report: the number of rows with each status, and that of the
+  /// messages of each unused type.
+  package func summary(of rows: [LabelAssignment]) -> JSONObject {
     var summary: JSONObject = ["type": "summary"]
     for status in LabelResult.Status.allCases {
       summary[status.rawValue] = JSONValue(count { $0.status == status })
     }
+    var unused = JSONObject()
+    for (type, count) in rows.unusedTypes { unused.append(new: type, JSONValue(count)) }
+    summary["unused"] = .object(unused)
     return summary
   }
 }

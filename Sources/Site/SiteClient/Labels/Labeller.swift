@@ -71,14 +71,13 @@ package struct Labeller: Sendable {
     return suggestions
   }
 
-  /// Returns the subjects of all rows that are not skipped.
+  /// Returns the subjects of all rows that are neither skipped nor from messages.
   func steps(of rows: [LabelAssignment]) async throws -> [Step] {
-    let steps = rows.indices.filter { rows[$0].skipped.isEmpty }.flatMap { index -> [Step] in
+    let chosen = rows.indices.filter { rows[$0].skipped.isEmpty && rows[$0].message == nil }
+    let steps = chosen.flatMap { index -> [Step] in
       let row = rows[index]
       if let name = row.target.name {
-        let target = SubjectTarget(
-          name: name, widenedTo: row.level, patientIDs: row.patientIDs, described: row.described)
-        return [Step(row: index, target: target)]
+        return [Step(row: index, target: SubjectTarget(name: name, widenedTo: row.level))]
       }
       let prefersSeries =
         row.found?.prefersSeries == true && row.level == .unspecified
@@ -153,7 +152,7 @@ package struct Labeller: Sendable {
 
   private static func change(of step: Step, in row: LabelAssignment, _ pass: Pass) -> LabelChange {
     guard pass != .naming else { return LabelChange(target: step.target) }
-    var change = LabelChange(target: step.target, labels: row.labels, waits: row.isResult)
+    var change = LabelChange(target: step.target, labels: row.labels)
     guard pass == .preview else { return change }
     change.otherNames = row.otherNames.compactMap(\.name).map { SubjectTarget(name: $0) }
     change.claims = row.claims
