@@ -83,6 +83,7 @@ struct UndoPlan {
       if let ticket {
         try await draft.require(ticket, toBe: .abandoned)
         draft.isTakeBack = true
+        try await PatientRegister(draft).forgetAnnouncements(ofImport: ticket.id)
       }
       reply.undoDays = try await plan.prepare()
       confirmed = plan.confirmed

@@ -52,6 +52,8 @@ package final class Draft {
   /// Whether the undo takes back an unfinished import. That is no person's decision, so the same
   /// messages must apply when they come again.
   package var isTakeBack = false
+  /// The id of the running import whose announcements the draft applies, or empty.
+  package var importID: [UInt8] = []
   /// Whether the draft removes files because a rejection note declares them expired.
   package var removesExpired = false
 

@@ -76,11 +76,35 @@ extension PatientRegister {
   package func editAnnouncementLog(of id: PatientID, _ change: (inout AnnouncementLog) -> Void) {
     var log = announcementLog(of: id)
     change(&log)
-    if log == announcementLog(of: id) { return }
+    var former = announcementLog(of: id)
+    if log == former { return }
+    if !draft.importID.isEmpty, log.importID != draft.importID {
+      former.importID = []
+      former.beforeImport = []
+      log.importID = draft.importID
+      log.beforeImport = former.encoded()
+    }
+    write(log, of: id)
+    draft.depend(on: .patient(id))
+  }
+
+  /// Restores the logs that an import has changed, so that its messages apply when they come again.
+  package func forgetAnnouncements(ofImport importID: [UInt8]) async throws {
+    let token = naming.token(.waiting, importID.hex)
+    try await draft.load([], .samples, typed: [token])
+    for row in draft.rows(withToken: token) {
+      guard let log = row.value(AnnouncementLog.self), let id = PatientID(row.facts.parent) else {
+        continue
+      }
+      write(try AnnouncementLog(decoding: log.beforeImport), of: id)
+    }
+  }
+
+  private func write(_ log: AnnouncementLog, of id: PatientID) {
     // Masters take concurrent first versions of a row as one if their tokens are equal.
     let token = naming.token(.alias, "announcements \(id) \(log.encoded().hex)")
-    draft[.announcements(id)].set(log, parent: .patient(id), tokens: [token])
-    draft.depend(on: .patient(id))
+    let ofImport = naming.token(.waiting, log.importID.hex)
+    draft[.announcements(id)].set(log, parent: .patient(id), tokens: [token, ofImport])
   }
 }
 

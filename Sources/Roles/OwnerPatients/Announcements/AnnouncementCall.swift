@@ -61,6 +61,7 @@ struct AnnouncementCall {
     let count = first == 0 ? items.count : Self.changesAtOnce
     let part = items[first...].prefix(count)
     return try await committer.attempting { draft in
+      draft.importID = ticket.id
       let outcomes = try await plan(part, in: draft)
       if isPreview || draft.changes.isEmpty { return (outcomes, 0) }
       if !ticket.id.isEmpty { try await draft.require(ticket, toBe: .running) }
