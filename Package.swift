@@ -241,7 +241,7 @@ package.targets += layer(
     "TestSupport"]),
   .testTarget(name: "CasesTests", dependencies: ["Base", "Cases", "Dicom", "Messages",
     "SiteMessages", "Tables", "TestScheduling", "Words"]),
-  .testTarget(name: "SiteClientTests", dependencies: ["Base", "Cases", "Enrollment",
+  .testTarget(name: "SiteClientTests", dependencies: ["Base", "Cases", "Dicom", "Enrollment",
     "ImageTestSupport", "Messages", "RPC", "SiteClient", "SiteMessages", "TestScheduling",
     "TestSupport"]),
   .testTarget(name: "ImagePipelineTests", dependencies: ["Base", "Cases", "DeepHash", "Dicom",

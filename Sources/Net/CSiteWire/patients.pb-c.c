@@ -700,7 +700,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__patient_announcement__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__patient_announcement__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__announcement_log__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__announcement_log__field_descriptors[6] =
 {
   {
     "values_at_milliseconds",
@@ -750,17 +750,44 @@ static const ProtobufCFieldDescriptor sfmedir__v1__announcement_log__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "import_id",
+    210,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementLog, import_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "before_import",
+    211,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnnouncementLog, before_import),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__announcement_log__field_indices_by_name[] = {
+  5,   /* field[5] = before_import */
+  4,   /* field[4] = import_id */
   2,   /* field[2] = latest */
   1,   /* field[1] = number_at_milliseconds */
   3,   /* field[3] = others */
   0,   /* field[0] = values_at_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__announcement_log__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__announcement_log__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 210, 4 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__announcement_log__descriptor =
 {
@@ -770,10 +797,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__announcement_log__descriptor =
   "Sfmedir__V1__AnnouncementLog",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__AnnouncementLog),
-  4,
+  6,
   sfmedir__v1__announcement_log__field_descriptors,
   sfmedir__v1__announcement_log__field_indices_by_name,
-  1,  sfmedir__v1__announcement_log__number_ranges,
+  2,  sfmedir__v1__announcement_log__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__announcement_log__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

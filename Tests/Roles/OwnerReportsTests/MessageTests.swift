@@ -33,7 +33,8 @@ import Testing
     of patient: String = "100||Albers^Anna||19580714|F", then last: String = ""
   ) -> String {
     let order = "OBR|1||\(accession)" + String(repeating: "|", count: 19) + "20260201|||\(status)"
-    return message("ORU^R01", "PID|||\(patient)", order, "OBX|1|TX|x||\(text)||||||\(status)") + last
+    return message("ORU^R01", "PID|||\(patient)", order, "OBX|1|TX|x||\(text)||||||\(status)")
+      + last
   }
 
   private func run(_ text: String, isPreview: Bool = false, at site: Site? = nil) async throws
@@ -125,7 +126,8 @@ import Testing
 
   @Test func aResultFindsItsStudyByTheUID() async throws {
     let her = try await fixture.study(1, of: .anna)
-    let file = result("", "First.", then: "ZDS|1.8.1\r") + result("X", "Early.", then: "ZDS|1.8.2\r")
+    let file =
+      result("", "First.", then: "ZDS|1.8.1\r") + result("X", "Early.", then: "ZDS|1.8.2\r")
     #expect(try await run(file) == [.changed, .waiting])
     let later = try await fixture.study(2, of: .anna)
     #expect(try await reports(of: her) == ["First."])

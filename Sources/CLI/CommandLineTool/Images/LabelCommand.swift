@@ -186,7 +186,8 @@ struct LabelCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     if let export { return try await write(export, output) }
     if waiting {
-      let sheet = WaitingSheet(owner: try await connection.site(.imageOwner, output), output: output)
+      let sheet = WaitingSheet(
+        owner: try await connection.site(.imageOwner, output), output: output)
       return try await drop.isEmpty ? sheet.list() : sheet.drop(drop.compactMap { IDPrefix($0) })
     }
     var rows = try rows(output)

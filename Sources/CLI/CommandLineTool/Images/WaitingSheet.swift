@@ -28,7 +28,8 @@ struct WaitingSheet {
     if !reports.isEmpty { output.print(table.withoutEmptyColumns) }
     output.print("\(Units.count(reports.count, "report")) waiting")
     if reports.contains(where: { $0.expiresAtMilliseconds == 0 }) {
-      output.print("a report that does not fit is delivered once its patient is corrected or merged;")
+      output.print(
+        "a report that does not fit is delivered once its patient is corrected or merged;")
       output.print("'sfmedir label --waiting --drop ID' drops one that is wrong")
     }
     return .success

@@ -1932,7 +1932,7 @@ struct  Sfmedir__V1__AnnouncementRequest
   size_t n_announcements;
   Sfmedir__V1__PatientAnnouncement **announcements;
   /*
-   * As in LabelRequest. They stay if that import is abandoned.
+   * As in LabelRequest.
    */
   ProtobufCBinaryData import_id;
 };

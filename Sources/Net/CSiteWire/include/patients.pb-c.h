@@ -351,7 +351,7 @@ struct  Sfmedir__V1__PatientAnnouncement
 
 /*
  * The value of the typed row by which repeated and outdated announcements about a patient are
- * recognised (docs/formats/rows.md#announcements). No undo changes it.
+ * recognised (docs/formats/rows.md#announcements). No undo by a person changes it.
  */
 struct  Sfmedir__V1__AnnouncementLog
 {
@@ -374,10 +374,18 @@ struct  Sfmedir__V1__AnnouncementLog
    */
   size_t n_others;
   ProtobufCBinaryData *others;
+  /*
+   * The id of the last import that has changed the log, or empty.
+   */
+  ProtobufCBinaryData import_id;
+  /*
+   * The encoded log before that import, for its take-back.
+   */
+  ProtobufCBinaryData before_import;
 };
 #define SFMEDIR__V1__ANNOUNCEMENT_LOG__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__announcement_log__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL }
+    , 0, 0, 0,NULL, 0,NULL, {0,NULL}, {0,NULL} }
 
 
 /*

@@ -226,16 +226,20 @@ public struct AnnouncementLog: WireMessage, Equatable {
   public var numberAtMilliseconds: UInt64 = 0
   public var latest: [[UInt8]] = []
   public var others: [[UInt8]] = []
+  public var importID: [UInt8] = []
+  public var beforeImport: [UInt8] = []
 
   public init() {}
   public init(
     valuesAtMilliseconds: UInt64 = 0, numberAtMilliseconds: UInt64 = 0, latest: [[UInt8]] = [],
-    others: [[UInt8]] = []
+    others: [[UInt8]] = [], importID: [UInt8] = [], beforeImport: [UInt8] = []
   ) {
     self.valuesAtMilliseconds = valuesAtMilliseconds
     self.numberAtMilliseconds = numberAtMilliseconds
     self.latest = latest
     self.others = others
+    self.importID = importID
+    self.beforeImport = beforeImport
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AnnouncementLog>) { sfmedir__v1__announcement_log__init(c) }
@@ -244,6 +248,8 @@ public struct AnnouncementLog: WireMessage, Equatable {
     try a.copy(&numberAtMilliseconds, &c.number_at_milliseconds)
     try a.copy(&latest, &c.latest, &c.n_latest)
     try a.copy(&others, &c.others, &c.n_others)
+    try a.copy(&importID, &c.import_id)
+    try a.copy(&beforeImport, &c.before_import)
   }
 }
 

@@ -10,7 +10,9 @@ struct WaitingRoutes {
 
   func list() async throws -> HTTPResponse {
     _ = try context.parameters([])
-    return HTTPResponse(json: ["reports": .list(try await context.site.troubledReports().map(\.json))])
+    return HTTPResponse(json: [
+      "reports": .list(try await context.site.troubledReports().map(\.json))
+    ])
   }
 
   func drop() async throws -> HTTPResponse {

@@ -53,7 +53,9 @@ package struct LabelAssignment: Equatable, Sendable {
   package var preview: String { announcement?.preview ?? labels.preview }
 
   /// A text that identifies this entry in messages.
-  package var place: String { [origin, target.text].filter { !$0.isEmpty }.joined(separator: ": ") }
+  package var place: String {
+    [origin, target.text].filter { !$0.isEmpty }.joined(separator: ": ")
+  }
 
   /// Says that nothing stored has the target's name.
   package var absence: String {
