@@ -92,6 +92,17 @@ import Testing
     }
   }
 
+  @Test func theMessagesOfASenderThatIsNoLongerListedAreNotApplied() async throws {
+    try await Hospital.run(Hospital.hl7()) { hospital in
+      hospital.change { $0.failures["1"] = RPCError(.resourceExhausted, "the daily limit") }
+      try await hospital.send(messages: [Sample.merge("1", "P1", into: "P2")])
+      try await hospital.restart()
+      hospital.change { $0.failures = [:] }
+      #expect(await applied(at: hospital) == [])
+      #expect(status(of: hospital).refused.map(\.reason) == ["ris is no longer in [[hl7_senders]]"])
+    }
+  }
+
   @Test func aChangeOfThePatientRetriesThatPatientsRefusedMessages() async throws {
     try await Hospital.run(Hospital.hl7()) { hospital in
       hospital.change { $0.failures = ["1": refusal, "2": refusal] }

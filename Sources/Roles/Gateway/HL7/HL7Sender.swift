@@ -1,5 +1,5 @@
-import Base
 import DaemonSupport
+import Dicom
 
 /// A system that may send HL7 messages. Its address, its certificate or both identify it; no field
 /// of a message does.
@@ -18,7 +18,7 @@ struct HL7Sender: Sendable {
     tlsName = try table.optionalString("tls_name")
     characterSet = try table.optionalString("character_set")
     networks = try tlsName == nil || table.has("from") ? table.networks("from") : nil
-    if let characterSet, (try? PlainText.decode([], as: characterSet)) == nil {
+    if let characterSet, (try? HL7Message.all(in: [], encoding: characterSet)) == nil {
       throw table.invalid(
         "character_set", "is '\(characterSet)'; it takes a name such as \"ISO-8859-1\"")
     }

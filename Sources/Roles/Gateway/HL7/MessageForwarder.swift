@@ -176,6 +176,12 @@ final class MessageForwarder: Sendable {
 
   /// Returns an outcome for each of the first messages. The batch ends at one that cannot be read.
   private func apply(_ batch: [QueuedMessage]) async -> [MessageOutcome] {
+    let sender = batch[0].entry.title
+    // An administrator stops a stolen sender by deleting its entry.
+    guard context.settings.hl7Senders.contains(where: { $0.name == sender }) else {
+      let error = RPCError(.permissionDenied, "\(sender) is no longer in [[hl7_senders]]")
+      return batch.map { _ in .refused(error) }
+    }
     let (messages, failure) = await blocking { [self] () -> ([HL7Message], RPCError?) in
       var messages: [HL7Message] = []
       for message in batch {
@@ -185,7 +191,7 @@ final class MessageForwarder: Sendable {
       }
       return (messages, nil)
     }
-    let outcomes = await context.site.forward(messages, from: batch[0].entry.title)
+    let outcomes = await context.site.forward(messages, from: sender)
     return outcomes + (failure.map { [.postponed($0)] } ?? [])
   }
 
