@@ -161,7 +161,10 @@ struct HL7Body {
   }
 
   private mutating func read(encapsulated fields: HL7Fields, as entry: Entry) throws(HL7Error) {
-    for components in try Self.values(5, of: fields, components: 5) {
+    for components in try Self.values(5, of: fields, components: 6) {
+      if !components[5].isEmpty {
+        note("the data of OBX go on after a '^' that is not escaped", line: fields.line)
+      }
       let data = HL7Encapsulated(components, fields.syntax)
       let isAlike = open?.entry.topic.identifier == entry.topic.identifier
       if isAlike, open?.entry.isFinal == entry.isFinal, open?.data.isContinued(by: data) == true {

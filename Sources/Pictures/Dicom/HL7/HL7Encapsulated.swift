@@ -23,7 +23,7 @@ struct HL7Encapsulated {
   ]
   private static let textKinds: Set = ["PLAIN", "TXT", "HTML", "HTM", "XHTML", "RTF"]
 
-  /// - Parameter components: the five components of the value.
+  /// - Parameter components: at least the five components of the value.
   init(_ components: [String], _ syntax: HL7Syntax) {
     let kinds = components[1...3].map { $0.printable(limit: 64).uppercased() }
     let isEncoded = ["BASE64", "HEX"].contains(kinds[2])

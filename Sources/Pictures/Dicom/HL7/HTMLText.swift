@@ -223,8 +223,8 @@ struct HTMLText {
   private static let known = blocks.union(hiding).union(empty).union(
     list(
       """
-      head table thead tbody tfoot tr td th colgroup dl dt dd pre span font a b i u em strong sub sup
-      small big ins mark code tt label nobr abbr
+      head table thead tbody tfoot tr td th colgroup dl dt dd pre span font a b i u em strong sub
+      sup small big ins mark code tt label nobr abbr
       """))
 
   private static func list(_ text: String) -> Set<String> {

@@ -4,7 +4,7 @@ import Messages
 import RPC
 import SiteMessages
 
-/// What a row of an import has from an HL7 message (docs/formats/labels.md#hl7-v2).
+/// What a row of an import has from an HL7 message (docs/reference/hl7.md).
 package struct MessagePart: Equatable, Sendable {
   package enum Content: Equatable, Sendable {
     case result(SentResult)

@@ -5,7 +5,7 @@ import Messages
 import RPC
 import SiteMessages
 
-/// Applies the rows of HL7 messages for every door (docs/formats/labels.md#hl7-v2).
+/// Applies the rows of HL7 messages for every door (docs/reference/hl7.md).
 ///
 /// Rows that ids or studies connect stay in order. All others share their calls, so the number of
 /// calls follows from the longest exchange about one patient, and not from the number of messages.
