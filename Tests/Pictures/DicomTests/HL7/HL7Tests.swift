@@ -47,7 +47,8 @@ import Testing
 
   @Test(arguments: [
     ("OBX|2|ED|R||^IM^JPEG^Base64^/9j/", "(ED)"), ("OBX|2|XYZ|R||a", "the type XYZ"),
-    ("OBX|2|ED|R||^TEXT^^A^a^b", "not escaped"), ("DSC|7", "another message"), ("OBX|2|TX|R||a|b", "not escaped"),
+    ("OBX|2|ED|R||^TEXT^^A^a^b", "not escaped"), ("DSC|7", "another message"),
+    ("OBX|2|TX|R||a|b", "not escaped"),
     ("OBX|2|CE|PTX^Pneumothorax||17^^L", "no meaning"), ("OBX|2|FT|X||<p>a<!-- b", "markup"),
     ("OBX|2|FT|X||{\\rtf1 cut", "markup"), ("OBX|2|FT|X||<p><img src=\"scan\"></p>", "markup"),
   ])
