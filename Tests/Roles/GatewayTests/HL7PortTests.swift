@@ -54,7 +54,8 @@ import Testing
 
   @Test func anUnknownAddressIsTurnedAwayAndCounted() async throws {
     try await Hospital.run(Hospital.hl7(from: "10.0.0.0/8")) { hospital in
-      #expect(try await hospital.send(messages: [Sample.result("1", of: "P1")]) == [])
+      let answers = try await hospital.send(messages: [Sample.result("1", of: "P1")])
+      #expect(answers == [])
       await eventually { hospital.state.audit == ["rejected HL7 connection from 127.0.0.1"] }
       let status = hospital.gateway.status.messages
       #expect(status?.rejectedConnections == 1 && status?.received == 0)
@@ -124,7 +125,8 @@ import Testing
       for _ in 0..<HL7Reception.maximumLargeMessages { #expect(port.takeLargePlace()) }
       let large = Sample.header("ORU^R01", "1") + String(repeating: "x", count: 3 << 19)
       let small = Sample.result("2", of: "P1")
-      #expect(try await hospital.send(messages: [large, small]) == ["AR 1", "AA 2"])
+      let answers = try await hospital.send(messages: [large, small])
+      #expect(answers == ["AR 1", "AA 2"])
       port.releaseLargePlace()
       #expect(try await hospital.send(messages: [large]) == ["AA 1"])
       #expect(port.takeLargePlace())
