@@ -139,11 +139,11 @@ extension ErasedPatients {
   private func waitingPerson(of target: SubjectTarget) async throws -> [[UInt8]: [PatientAlias]] {
     guard case .patient(let typed) = target.name else { return [:] }
     let id = PatientTraits.id(from: typed)
-    let people = try await WaitingRoom(draft).messages(naming: [id]).map { message in
-      message.people.filter { PatientTraits.id(from: $0.id) == id }
-    }.filter { !$0.isEmpty }
+    let messages = try await WaitingRoom(draft).messages(naming: [id])
     var aliases: [PatientAlias] = []
-    for own in people {
+    for message in messages {
+      let own = message.people.filter { PatientTraits.id(from: $0.id) == id }
+      if own.isEmpty { continue }
       guard aliases.isEmpty || PatientMatch.areOnePerson(aliases, own) else {
         throw RPCError(
           .severalPatients,
@@ -153,6 +153,8 @@ extension ErasedPatients {
       for alias in own where !aliases.contains(alias) { aliases.append(alias) }
     }
     if aliases.isEmpty { return [:] }
+    // The hospital has said that the two sides of a merge are one person.
+    aliases += messages.filter { $0.isMerge && $0.trouble != .refused }.flatMap(\.people)
     let free = try await PatientRegister(draft).freeID(nil, else: ["waiting", id])
     return [free.bytes: aliases]
   }

@@ -62,8 +62,8 @@ import Testing
       "OBX|1|CE|dx||C64^Kidney cancer^I10||||||F",
     ]
     let row = try #require(try rows(message.joined(separator: "\r")).first)
-    #expect(
-      row.target == .accession("A1") && row.patientIDs == ["P1"] && row.origin == "a.csv line 3")
+    #expect(row.target == .accession("A1") && row.origin == "a.csv line 3")
+    #expect(row.message?.orderingKeys.contains("P1") == true)
     #expect(
       row.labels.map { "\($0.key)=\($0.value)" }.sorted() == [
         "diagnosis=C64", "diagnosis_date=20260305", "diagnosis_source=pathology",

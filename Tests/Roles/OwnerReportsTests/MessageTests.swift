@@ -195,7 +195,7 @@ import Testing
     let shown = try await fixture.site.troubledReports()
     #expect(shown.map(\.expiresAtMilliseconds) == [0])
     #expect(shown.first?.reason.contains("names differ") == true)
-    #expect(await fixture.daemon.featureStatus().refusedReports == 1)
+    await eventually { await fixture.daemon.featureStatus().refusedReports == 1 }
     _ = try await send(message("ADT^A08", "PID|||\(married)"))
     try await fixture.pass("waiting reports")
     #expect(try await reports(of: her) == ["Cyst."])
@@ -207,7 +207,7 @@ import Testing
     #expect(try await fixture.site.troubledReports().isEmpty)
     try await age(byDays: 91)
     #expect(try await waiting().map(\.reason) == ["no pictures have come within 90 days"])
-    #expect(await fixture.daemon.featureStatus().overdueReports == 1)
+    await eventually { await fixture.daemon.featureStatus().overdueReports == 1 }
     try await age(byDays: 30)
     #expect(try await waiting().isEmpty)
   }
@@ -237,11 +237,12 @@ import Testing
     #expect(try await reports(of: his) == ["His."])
   }
 
-  @Test func anErasureByPatientIDReachesAPersonWithoutPictures() async throws {
+  @Test(arguments: ["100", "300"])
+  func anErasureByPatientIDReachesAPersonWithoutPictures(id: String) async throws {
     let merge = message("ADT^A40", "PID|||100||Albers^Anna||19580714|F", "MRG|300")
     let outcomes = try await send(result("A1", "Hers."), merge, result("A2", "His.", of: "200"))
     #expect(outcomes == [.waiting, .waiting, .waiting])
-    let reply = try await fixture.site.subjectsToErase(for: SubjectTarget(name: .patient("100")))
+    let reply = try await fixture.site.subjectsToErase(for: SubjectTarget(name: .patient(id)))
     let order = ErasureOrder(
       subjectIDs: reply.subjectIDs, orderedAtMilliseconds: Runtime.clock.wallMilliseconds(),
       patients: reply.erasedPatients)

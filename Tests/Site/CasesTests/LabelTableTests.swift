@@ -141,7 +141,7 @@ import Testing
     let page = message.unicodeScalars.map { $0 == "Œ" ? 0x8C : UInt8($0.value) }
     for (bytes, encoding) in [(wide, nil), (page, "windows-1252")] as [([UInt8], String?)] {
       let row = try LabelFile(bytes, named: "", .init(encoding: encoding)).rows[0]
-      #expect(row.isResult && row.labels[Label.report] == "Œdème")
+      #expect(row.message != nil && row.labels[Label.report] == "Œdème")
     }
     #expect(throws: TableError.self) { try LabelFile(page, named: "", .init()) }
   }

@@ -185,7 +185,7 @@ struct MessageRun {
   /// before it. It then may have any of their ids, and is compared with the last one's values.
   private mutating func foresee() async throws {
     var announced: [Int: (ids: [String], last: Int)] = [:]
-    var again: [(index: Int, change: LabelChange, after: Int)] = []
+    var again: [(index: Int, change: LabelChange)] = []
     for index in rows.indices {
       let earlier = announced[groups[index]]
       if let announcement = rows[index].announcement {
@@ -201,15 +201,13 @@ struct MessageRun {
       {
         change.target?.patientIDs += earlier.ids
         change.target?.described = nil
-        again.append((index, change, earlier.last))
+        again.append((index, change))
       }
     }
     for part in again.calls(sizeBytes: { $0.change.encodedByteCount }) {
       for (asked, outcome) in zip(part, try await calls.label(part.map(\.change)))
       where outcome.failure == nil {
-        var foreseen = outcome
-        foreseen.remark = "it fits after the change of its patient in \(rows[asked.after].origin)"
-        results[asked.index] = LabelResult(foreseen)
+        results[asked.index] = LabelResult(outcome)
       }
     }
   }
