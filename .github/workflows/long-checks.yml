@@ -30,6 +30,7 @@ jobs:
           - check WHAT=encoders
           - check WHAT=fuzz SECONDS=300
           - check WHAT=harness
+          - check WHAT=hl7
           - check WHAT=install
           - check WHAT=kubernetes
           - check WHAT=machines

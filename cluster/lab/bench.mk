@@ -45,6 +45,13 @@ doors: ## compare each door with Orthanc and restic, or with the programs of BEF
 	  -m cluster.lab.bench.doors $(STEPS) --series '$(SERIES)' --mixed '$(DATA)' \
 	  --pictures '$(IMAGES)' --before '$(BEFORE)' $(ARGUMENTS)
 
+hl7: export PYTHONPATH = $(CURDIR)/Clients/python
+hl7: ## measure the HL7 port, and the time until a report is found; ARGUMENTS=--help
+	@cluster/install-dependencies.sh python3-hl7
+	@cluster/python-environment.sh .build-lab/python cluster/lab/requirements.txt
+	@$(PROGRAMS)
+	@.build-lab/python/bin/python -m cluster.lab.bench.hl7 $(ARGUMENTS)
+
 segments: release ## compare segment files with the raw disk; DIR=folder on that disk
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench segments --dir "$(or $(DIR),$(CURDIR))" --json
 

@@ -27,7 +27,7 @@ python:
 # For .ci/run. It installs all packages first, because an installation restarts a running build.
 packages:
 	@cluster/install-dependencies.sh python3-venv $(TEST_PACKAGES) $(PAGE_PACKAGES) \
-	  $(DICOM_PACKAGES) $(PIXEL_PACKAGES)
+	  $(DICOM_PACKAGES) $(PIXEL_PACKAGES) python3-hl7
 	@cluster/install-dependencies.sh iproute2 nftables || true
 
 SIMULATE = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-lab simulate
@@ -85,6 +85,11 @@ pacs: python ## test the gateway with real DICOM peers and hostile files; DATA= 
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES)
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/pacs $(addprefix --hostile=,$(FILES))
+
+hl7: python ## send a hospital's day of HL7 across kills, and compare it with a model; STEPS=short
+	@cluster/install-dependencies.sh python3-hl7 chromium fonts-liberation
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/hl7
 
 mirror: python ## migrate Orthanc and dcmqrscp, with kills; ARGUMENTS=--studies=5000 SERIES= STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
