@@ -1,3 +1,5 @@
+import Base
+import Cases
 import ImagePipeline
 import Messages
 import OwnerCore
@@ -28,6 +30,10 @@ extension Labelling {
       where outcome.failure?.error.reason != .notStored {
         outcomes[index] = outcome
       }
+    }
+    // A delivered result may have a name that the pictures never had. Its resend is no failure.
+    for index in changes.indices where changes[index].waits && outcomes[index].failure != nil {
+      if draft.hasSeen(changes[index]) { outcomes[index] = TargetOutcome() }
     }
     return outcomes
   }
@@ -65,5 +71,13 @@ extension Draft {
   /// Whether a visible file has the accession number or the study of a result that was planned.
   func hasStudy(of change: LabelChange) -> Bool {
     change.studyNames(naming).contains { found.counts($0).files > 0 }
+  }
+
+  /// Whether the study of a result that was planned has had that message before.
+  fileprivate func hasSeen(_ change: LabelChange) -> Bool {
+    let objects = change.studyNames(naming).flatMap(found.objects(named:))
+    let studies = Set(objects.map(\.lineage.study))
+    return hasStudy(of: change)
+      && studies.contains { labels(of: .study($0)).haveSeen(change.labels) }
   }
 }

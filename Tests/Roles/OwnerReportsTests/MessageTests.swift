@@ -100,6 +100,20 @@ import Testing
     #expect(try await reports(of: her) == [])
   }
 
+  @Test func whatIsNotAppliedDoesNotLookLikeASuccess() async throws {
+    try await fixture.study(1, of: .anna)
+    let wrong = result("A1", "His.", of: "100||Brandt^Bernd")
+    let doubtful = message("ADT^A08", "PID|||100||Brandt^Bernd||19911120|M")
+    let files = [wrong, wrong + result("A1", "Hers."), doubtful, result("A1", "More.")]
+    var verdicts: [[Bool]] = []
+    for file in files {
+      let rows = try LabelFile(Array(file.utf8), named: "", .init()).rows
+      let report = try await LabelImport(rows, at: fixture.site).run(isPreview: false)
+      verdicts.append([report.hasFailed, report.isComplete])
+    }
+    #expect(verdicts == [[true, false], [false, false], [false, false], [false, true]])
+  }
+
   @Test func aFileCountsItsUnusedTypes() throws {
     let text = message("ADT^A01") + message("ADT^A01") + message("ORM^O01") + result("A1", "Cyst.")
     let file = try LabelFile(Array(text.utf8), named: "", .init())
@@ -185,6 +199,7 @@ import Testing
     _ = try await send(result("A1", "Cyst."), message("ADT^A08", "PID|||\(married)"), renumbering)
     let person = Person.anna.with([.patientID: "700", .patientName: "Meier^Anna"])
     let her = try await fixture.study(1, of: person)
+    #expect(try await send(result("A1", "Cyst.")) == [.applied])
     #expect(try await reports(of: her) == ["Cyst."])
   }
 

@@ -59,15 +59,10 @@ struct TableRoutes {
       }
       try await send(zip(file.rows, report.results).lazy.map(Self.json))
       var summary = report.results.summary(of: file.rows)
-      // Messages fail alone, but a sender of one message must not take its failure for a success.
-      let statuses = Set(report.results.map(\.status))
-      let isRefused =
-        report.isRefused
-        || statuses.contains(.failed) && statuses.isSubset(of: [.failed, .unmatched, .skipped])
-      summary["refused"] = .bool(isRefused)
-      summary["complete"] = .bool(!isRefused && !report.results.contains(where: \.needsAttention))
+      summary["refused"] = .bool(report.hasFailed)
+      summary["complete"] = .bool(report.isComplete)
       summary["remarks"] = JSONValue(file.remarks)
-      summary["command_id"] = .string(isPreview || isRefused ? "" : "\(site.command)")
+      summary["command_id"] = .string(isPreview || report.hasFailed ? "" : "\(site.command)")
       try await send([summary])
     }
   }

@@ -18,6 +18,17 @@ package struct LabelImport: Sendable {
     package let results: [LabelResult]
     /// Whether a row of a table has failed, so that no row is imported.
     package let isRefused: Bool
+
+    /// Whether failures have left nothing to import. Messages fail alone, but the sender of one
+    /// message must not take its failure for a success.
+    package var hasFailed: Bool {
+      let statuses = Set(results.map(\.status))
+      return isRefused
+        || statuses.contains(.failed) && statuses.isSubset(of: [.failed, .unmatched, .skipped])
+    }
+
+    /// Whether no row needs a person.
+    package var isComplete: Bool { !isRefused && !results.contains(where: \.needsAttention) }
   }
 
   /// The import has failed after its first change.
