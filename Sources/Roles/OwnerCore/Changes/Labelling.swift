@@ -9,7 +9,7 @@ import SiteRules
 
 /// Changes the labels of patients, studies, series and files (docs/formats/labels.md).
 package struct Labelling {
-  let draft: Draft
+  package let draft: Draft
   /// Whether labels are set as given, as in an import. Otherwise a new diagnosis is ignored if the
   /// present one has later or stronger evidence.
   let isVerbatim: Bool
