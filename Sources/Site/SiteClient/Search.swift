@@ -179,8 +179,10 @@ package struct Search {
     if others.isEmpty, !missing.isEmpty {
       page = try await completed(page, by: missing, meeting: [])
     }
-    for at in page.indices where query.level < .series {
-      page[at].attributes.removeSeries(keeping: wanted)
+    for at in page.indices {
+      let file = page[at].series.central ?? FileEntry()
+      page[at].attributes.showPresentValues(ofPersonOf: file)
+      if query.level < .series { page[at].attributes.removeSeries(keeping: wanted) }
     }
     try await take(page)
   }

@@ -89,20 +89,14 @@ import UserTestSupport
     await fixture.stop()
   }
 
-  @Test func aDicomResultHasAFormerValueOnlyWhereItsQueryAsksForOne() async throws {
+  @Test func aDicomSearchByFormerValuesAnswersWithThePresentOnes() async throws {
     try await write(Self.present, Self.former)
     let now = ["N-7", "NEW", "Zander^Anna", "19600102", "F"]
-    let byFormerID = ["ID-1", "OLD", "Zander^Anna", "19600102", "F"]
-    let byFormerName = ["N-7", "NEW", "Albers^Anna", "19600102", "F"]
     let cases: [(KeyValuePairs<DicomTag, String>, [String]?)] = [
       ([:], now), ([.patientID: "N-7", .issuer: "NEW"], now), ([.patientName: "*^Anna"], now),
-      ([.patientID: "ID-1"], byFormerID), ([.patientID: "ID-*", .issuer: "OLD"], byFormerID),
-      ([.patientName: "alb*"], byFormerName),
-      ([.patientID: "N-7", .patientName: "Albers^Anna"], byFormerName),
-      (
-        [.patientID: "ID-1", .patientName: "Albers^Anna", .birthDate: "19700102", .sex: "M"],
-        ["ID-1", "OLD", "Albers^Anna", "19700102", "M"]
-      ),
+      ([.patientID: "ID-1"], now), ([.patientID: "ID-*", .issuer: "OLD"], now),
+      ([.patientName: "alb*"], now), ([.patientID: "N-7", .patientName: "Albers^Anna"], now),
+      ([.patientID: "ID-1", .patientName: "Albers^Anna", .birthDate: "19700102", .sex: "M"], now),
       ([.patientID: "ID-1", .issuer: "NEW"], nil), ([.sex: "M"], nil),
     ]
     for (keys, values) in cases {
@@ -111,6 +105,17 @@ import UserTestSupport
         let found = try await fixture.find(level, keys, returning: Self.tags)
         #expect(found == expected, "\(level) \(keys)")
       }
+    }
+    await fixture.stop()
+  }
+
+  /// C-MOVE and C-GET search for the series that have the unique keys of their request.
+  @Test func aRetrievalFindsAStudyUnderBothIDs() async throws {
+    try await write(Self.present, Self.former)
+    for id in ["ID-1", "N-7", "ID-2"] {
+      let found = try await fixture.find(
+        .series, [.patientID: id, .studyUID: "1.2.2"], returning: [.seriesUID])
+      #expect(found == (id == "ID-2" ? [] : [["1.3.2"]]), "\(id)")
     }
     await fixture.stop()
   }

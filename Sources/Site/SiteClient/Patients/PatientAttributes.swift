@@ -5,11 +5,11 @@ import Messages
 import SiteMessages
 
 extension DataSet {
-  /// Lets the attributes of a search result name the study's person, who need not be the one that
-  /// its files state (docs/reference/conformance.md#patients).
+  /// Lets the attributes of a candidate name the study's person, who need not be the one that its
+  /// files state (docs/reference/conformance.md#patients).
   ///
-  /// The result has the present values. If only a former value meets a key, that attribute has the
-  /// former value, so a result never contradicts its query.
+  /// If only a former value meets a key, that attribute has the former value, so that the candidate
+  /// matches. ``showPresentValues(ofPersonOf:)`` then makes it a result.
   mutating func name(personOf file: FileEntry, meeting keys: [MatchingKey]) {
     if file.isSplitOff { name(PatientAlias()) }
     if file.correctedAlias != nil || file.respeltAge != nil {
@@ -26,13 +26,9 @@ extension DataSet {
         return asked.match(candidate)
       }
     }
-    // The catalogue lacks the issuer of the files. If their alias has none, the files are read.
-    func leavesIssuerToFiles(_ alias: PatientAlias) -> Bool {
-      alias.issuer.isEmpty && alias.id == file.metadata?.dicom?.patientID
-    }
     var shown =
       first(of: known, meeting: .patientID, .issuer)
-      ?? first(of: known.filter(leavesIssuerToFiles), meeting: .patientID) ?? present
+      ?? first(of: known.filter(file.hasIssuer(for:)), meeting: .patientID) ?? present
     let isNamed = keys.contains {
       [DicomTag.patientID, .patientName].contains($0.path[0]) && !$0.values.isEmpty
     }
@@ -40,7 +36,16 @@ extension DataSet {
     shown.birthDate = (first(of: known, meeting: .birthDate) ?? present).birthDate
     shown.sex = (first(of: isNamed ? known : [], meeting: .sex) ?? present).sex
     name(shown)
-    if leavesIssuerToFiles(shown) { self[.issuer] = nil }
+    if file.hasIssuer(for: shown) { self[.issuer] = nil }
+  }
+
+  /// Replaces the former values by which a candidate has matched.
+  mutating func showPresentValues(ofPersonOf file: FileEntry) {
+    guard let present = file.knownAliases.first else { return }
+    let keepsIssuer = file.hasIssuer(for: present) && string(.patientID) == present.id
+    let issuer = self[.issuer]
+    name(present)
+    if keepsIssuer { self[.issuer] = issuer }
   }
 
   private mutating func name(_ alias: PatientAlias) {
@@ -51,6 +56,11 @@ extension DataSet {
 }
 
 extension FileEntry {
+  /// Whether only the file can tell the issuer of an alias. The catalogue lacks a file's issuer.
+  fileprivate func hasIssuer(for alias: PatientAlias) -> Bool {
+    alias.issuer.isEmpty && alias.id == metadata?.dicom?.patientID
+  }
+
   /// The aliases that find the file's person, the present one first, and the file's own spelling
   /// last. Empty if the person's row does not say who that is.
   fileprivate var knownAliases: [PatientAlias] {
