@@ -7,12 +7,24 @@ import SiteMessages
 /// objects alone, so a removal or an erasure leaves nothing of the object that gave them.
 struct ChangedStudies {
   private let engine: any IndexEngine
-  /// The studies that have gained or lost an object.
+  /// The studies whose objects may state other values than before.
   private var studies: Set<Int64> = []
 
   init(_ engine: any IndexEngine) { self.engine = engine }
 
   mutating func insert(_ study: Int64) { studies.insert(study) }
+
+  /// Notes an object that is about to be added. Most objects repeat the values of their series, and
+  /// then the objects of the study are not read.
+  mutating func insert(_ study: Int64, gaining source: StudySource, inSeries number: Int64) throws {
+    if studies.contains(study) { return }
+    let twin = try engine.first(
+      """
+      SELECT series FROM objects WHERE series = ? AND source_rank = ? AND source_values = ? LIMIT 1
+      """, [.integer(number), .integer(source.rank), .blob(source.values.encoded())]
+    ) { $0.integer(0) }
+    if twin == nil { studies.insert(study) }
+  }
 
   mutating func insert(studyOfSeries number: Int64) throws {
     let found = try engine.all("SELECT study FROM series WHERE number = ?", [.integer(number)]) {

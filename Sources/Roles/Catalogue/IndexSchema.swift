@@ -37,12 +37,13 @@ enum IndexSchema {
     CREATE INDEX series_by_study ON series (study);
     -- See CatalogueObject. Objects of a series with the same variant have the same facets and
     -- labels. slices is the number for each file. source_rank and source_values are a StudySource.
+    -- They precede the long columns, because they are read for all objects of a study.
     CREATE TABLE objects (
       OBJECT_ROW, id BLOB NOT NULL UNIQUE, series INTEGER NOT NULL, instance INTEGER NOT NULL,
       slices INTEGER NOT NULL, bytes INTEGER NOT NULL, variant INTEGER NOT NULL,
+      source_rank INTEGER NOT NULL, source_values BLOB NOT NULL,
       reports TEXT NOT NULL, own INTEGER NOT NULL, places BLOB NOT NULL, files BLOB NOT NULL,
-      entry BLOB NOT NULL, labels BLOB NOT NULL, stored_at INTEGER NOT NULL,
-      source_rank INTEGER NOT NULL, source_values BLOB NOT NULL);
+      entry BLOB NOT NULL, labels BLOB NOT NULL, stored_at INTEGER NOT NULL);
     CREATE INDEX objects_by_series ON objects (series, instance);
     -- The ids of the files that records name. Another site can claim any id.
     CREATE TABLE named (id BLOB, object INTEGER, PRIMARY KEY (id, object)) NO_ROW;

@@ -51,6 +51,7 @@ final class SQLCatalogue {
     let bytes =
       common.fileBytes * UInt64(layout.visibleCount) / UInt64(max(1, layout.instanceNumbers.count))
     let source = StudySource(object.common)
+    try studies.insert(study, gaining: source, inSeries: series)
     let numbers = [
       series, Int64(layout.instanceNumbers.first ?? 0), Int64(slices), Int64(clamping: bytes),
       variant(of: object), object.isOwn ? 1 : 0,
@@ -75,7 +76,6 @@ final class SQLCatalogue {
         """, ids + [.blob(object.id.bytes)])
     }
     changed.insert(series)
-    studies.insert(study)
     return UInt32(series)
   }
 
@@ -94,6 +94,7 @@ final class SQLCatalogue {
     if let known {
       if known.study != study {
         studies.insert(known.study)
+        studies.insert(study)
         try engine.run(
           "UPDATE series SET study = ? WHERE name = ?", [.integer(study), .integer(name)])
       }
