@@ -54,6 +54,18 @@ extension StudyValues {
       referringPhysician: first(\.referringPhysician, of: all), age: first(\.age, of: ofDate),
       institutions: all.first { !$0.institutions.isEmpty }?.institutions ?? [])
   }
+
+  /// Returns the places of the few sources that give a value to their study.
+  package static func givers(among sources: [StudySource]) -> [Int] {
+    var places: [Int] = []
+    var values = StudyValues()
+    for place in sources.indices.sorted(by: { sources[$0].precedes(sources[$1]) }) {
+      let fuller = StudyValues(chosenFrom: (places + [place]).map { sources[$0] })
+      if fuller != values { places.append(place) }
+      values = fuller
+    }
+    return places
+  }
 }
 
 /// The values of the studies of some files, for callers that have no catalogue.
@@ -86,24 +98,6 @@ package struct StudiesOfFiles: Sendable {
     // Each pseudonym has its own shift of dates.
     let pseudonym = file.metadata?.pseudonymised == true ? file.metadata?.dicom?.patientID : nil
     return file.studyID + Array("\(file.site) \(pseudonym ?? "")".utf8)
-  }
-}
-
-extension ListSeriesReply {
-  /// The items of a listing with files. A pseudonymised series has the values that the listed
-  /// files give to its study, because a reader's catalogue has only the true ones.
-  package var itemsInStudies: [ListedItem] {
-    var studies = StudiesOfFiles()
-    for case .file(let file)? in items.map(\.item) where file.metadata?.pseudonymised == true {
-      studies.add(file)
-    }
-    return items.map { listed in
-      guard case .series(var series)? = listed.item, series.study == nil,
-        let central = series.central
-      else { return listed }
-      series.study = studies.values(of: central)
-      return ListedItem(item: .series(series))
-    }
   }
 }
 

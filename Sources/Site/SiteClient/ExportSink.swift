@@ -158,7 +158,7 @@ extension Export {
       ListSeriesRequest(withFiles: true, ids: page.map(\.id)), seconds: listingSeconds)
     var listed: [[UInt8]: (row: CaseSummary, files: [FileEntry])] = [:]
     var series: [UInt8] = []
-    for item in reply.itemsInStudies {
+    for item in reply.items {
       switch item.item {
       case .series(let entry):
         series = entry.central?.seriesKey ?? []

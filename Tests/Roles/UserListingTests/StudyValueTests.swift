@@ -75,6 +75,35 @@ import UserTestSupport
     await fixture.stop()
   }
 
+  @Test func anErasureLeavesNoValueOfTheSeriesThatGaveIt() async throws {
+    let fixture = try UserFixture()
+    let id = try await fixture.store(pictures())
+    try await fixture.store(document())
+    #expect(try await listed(fixture) == [Self.right, Self.right])
+    try await fixture.network.erase([id.bytes])
+    #expect(try await listed(fixture) == [["", "", ""]])
+    for filter in [SeriesFilter(names: ["A1"]), SeriesFilter(text: "knee")] {
+      #expect(try await listed(fixture, filter).isEmpty, "\(filter)")
+    }
+    await fixture.stop()
+  }
+
+  @Test func aSeriesThatLeavesAloneHasTheShiftedDateOfItsStudy() async throws {
+    let fixture = try UserFixture()
+    let dated = try await fixture.store(pictures())
+    let undated = try await fixture.store(scan(2, patient: 1, [.seriesUID: "1.7", .studyDate: ""]))
+    var rows: [DicomAttributes] = []
+    for id in [dated, undated] {
+      var request = ListSeriesRequest(withFiles: true, ids: [id.bytes])
+      request.purpose = .research
+      rows += try await fixture.listing(request).series.map { CaseSummary($0).dicom }
+    }
+    try #require(rows.count == 2)
+    #expect(rows[0].studyDate == rows[1].studyDate && rows[1].accession.isEmpty)
+    #expect(!["", "20240301"].contains(rows[1].studyDate))
+    await fixture.stop()
+  }
+
   @Test func theAccessionNumberOfAnotherOrderStillFindsItsSeries() async throws {
     let fixture = try UserFixture()
     try await fixture.store(pictures())

@@ -126,7 +126,10 @@ package struct SeriesRelease: Sendable {
       }
       guard verdicts.count >= slice.series.files else { return .failure(.refused) }
       let places = verdicts.map { $0.entry.metadata?.filePlace ?? SlicePlace() }
-      files = SeriesGeometry(places).order.map { verdicts[$0].entry }
+      var series = slice.series
+      series.central = central
+      let study = try await view.researchValues(ofStudyOf: series, verdicts)
+      files = SeriesGeometry(places).order.map { verdicts[$0].entry.inStudy(study) }
       let originals = try await view.index.whole.files(files.compactMap { FileID($0.fileID) })
       let own = Self.diagnoses(of: [central] + originals.compactMap { $0?.entry })
       lacksDiagnoses = !own.isSubset(of: Self.diagnoses(of: files))

@@ -1,3 +1,4 @@
+import Cases
 import Catalogue
 import Messages
 import SiteMessages
@@ -11,6 +12,8 @@ struct SeriesContents: Sendable {
   var files: [FileEntry] = []
   /// The pseudonymised files, with what the gate says about each.
   var verdicts: [Verdict] = []
+  /// The pseudonymised values of the study, or nil if they are those of the series.
+  var study: StudyValues?
   /// The permits for the files by their ids, if they can differ, as they can for researchers.
   var leaving: [[UInt8]: Permit]?
 
@@ -33,6 +36,7 @@ struct SeriesContents: Sendable {
       if request.isAboutFiles {
         if isAdmitted || central.isHeld {
           contents.verdicts = try await view.researchVerdicts(ofSeries: number)
+          contents.study = try await view.researchValues(ofStudyOf: series, contents.verdicts)
         }
         return contents
       }
@@ -70,6 +74,35 @@ extension CatalogueView {
       return found.listed
     }
     return files
+  }
+
+  /// Returns the pseudonymised values of a series' study, or nil if they are those of the series.
+  /// A reader's catalogue has only the true ones, so it only tells which series give them.
+  ///
+  /// - Parameter own: the verdicts about the files of the series.
+  func researchValues(ofStudyOf series: SeriesEntry, _ own: [SeriesContents.Verdict]) async throws
+    -> StudyValues?
+  {
+    func leaving(_ verdicts: [SeriesContents.Verdict]) -> FileEntry? {
+      verdicts.first { (try? $0.verdict.get()) != nil && !$0.entry.isHeld }?.entry
+    }
+    guard let values = series.study, let central = series.central,
+      StudySource(central).values != values, let study = Subject(central.studyID),
+      let file = leaving(own)
+    else { return nil }
+    let condition = try await index.narrowed(Condition(SeriesFilter()), to: [study])
+    let rows = try await index.series(meeting: condition, limit: Self.pageRows)
+      .filter { $0.entry.central.map(access.admits) == true }
+    let sources = rows.map { StudySource($0.entry.central ?? FileEntry()) }
+    let research = CatalogueView(index.whole, access.restated(AccessTerms(purpose: .research)))
+    var studies = StudiesOfFiles([file])
+    for place in StudyValues.givers(among: sources) {
+      guard let object = try await index.objects(ofSeries: rows[place].number).first,
+        let giver = leaving(try await research.verdicts(in: object).files)
+      else { continue }
+      studies.add(giver)
+    }
+    return studies.values(of: file)
   }
 }
 

@@ -212,7 +212,7 @@ package struct SeriesListing {
     do { permit = try view.access.scope.decide(central).get() } catch {
       omitted.insert(number)
       if central.isHeld, isAboutFiles {
-        return try await add(pseudonymised: entry, number: number, contents.verdicts)
+        return try await add(pseudonymised: entry, number: number, contents)
       }
       return try await omit(central, files: entry.files, because: error)
     }
@@ -221,7 +221,7 @@ package struct SeriesListing {
     if let patient = PatientID(central.patientID) { patients.insert(patient) }
     if let study = StudyID(central.studyID) { studies.insert(study) }
     if isAboutFiles {
-      return try await add(pseudonymised: entry, number: number, contents.verdicts)
+      return try await add(pseudonymised: entry, number: number, contents)
     }
     let leaving = contents.leaving
     let series = Series(entry: entry, number: number, isNew: isNew, leaving: leaving, view: view)
@@ -244,8 +244,9 @@ package struct SeriesListing {
   /// Lists a series with its pseudonymised files. Only ids come from the catalogue, which has
   /// names.
   private mutating func add(
-    pseudonymised series: SeriesEntry, number: UInt32, _ all: [SeriesContents.Verdict]
+    pseudonymised series: SeriesEntry, number: UInt32, _ contents: SeriesContents
   ) async throws {
+    let all = contents.verdicts
     var found: [(file: FileEntry, permit: Permit)] = []
     for (entry, verdict) in all {
       guard case .success(let permit) = verdict, !entry.isHeld else { continue }
@@ -254,7 +255,8 @@ package struct SeriesListing {
       found.append((file, permit))
     }
     if let first = found.first(where: { $0.file.fileID == series.central?.fileID }) ?? found.first {
-      let entry = SeriesEntry(central: first.file, files: UInt64(found.count))
+      var entry = SeriesEntry(central: first.file, files: UInt64(found.count))
+      entry.study = contents.study
       try await add(.series(entry), naming: nil, first.permit)
     }
     for (file, permit) in found { try await add(.file(file), naming: file, permit) }

@@ -15,7 +15,7 @@ package struct SeriesFiles: Sendable {
   /// Groups a listing with files by its series.
   fileprivate static func all(in reply: ListSeriesReply) -> [SeriesFiles] {
     var all: [SeriesFiles] = []
-    for item in reply.itemsInStudies.compactMap(\.item) {
+    for item in reply.items.compactMap(\.item) {
       switch item {
       case .series(let entry): all.append(SeriesFiles(row: CaseSummary(entry)))
       case .file(let file): if !all.isEmpty { all[all.count - 1].files.append(file) }
