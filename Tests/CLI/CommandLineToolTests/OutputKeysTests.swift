@@ -116,6 +116,12 @@ import Testing
     #expect(table.rows.first?.last == "grade=4 finding=nodule (frame 2, box 1,2,3,4)")
   }
 
+  @Test func aTableOfFilesHasThePresentPatientID() {
+    var file = FileEntry(metadata: FileMetadata(dicom: DicomAttributes(patientID: "OLD-1")))
+    file.patient = PatientRecord(aliases: [PatientAlias(id: "NEW-1"), PatientAlias(id: "OLD-1")])
+    #expect(ListCommand.table([file]).rows.first?.contains("NEW-1") == true)
+  }
+
   @Test func theNameOfAPseudonymisedFileDescribesNoSeries() {
     var metadata = FileMetadata(fileName: "f1.dcm", dicom: DicomAttributes(bodyPart: "KNEE"))
     #expect(metadata.title() == "f1.dcm")

@@ -91,6 +91,8 @@ struct ListCommand: ClusterCommand {
   private struct Listed {
     var series: [SeriesEntry] = []
     var files: [FileEntry] = []
+    /// The person of the last series. Its files follow it, and do not repeat that row.
+    var person: PatientRecord?
     var unreadable: [FileEntry] = []
     var subjects: Set<[UInt8]> = []
     /// The number of files in the series whose files are not listed one by one.
@@ -203,7 +205,9 @@ struct ListCommand: ClusterCommand {
       let end = try await user.forEach(in: request, with: priors ? .priors : nil, showsGaps: true) {
         [request] item in
         switch item {
-        case .file(let file): add(file, to: &listed, output)
+        case .file(var file):
+          file.patient = listed.person
+          add(file, to: &listed, output)
         case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
         }
       }
@@ -228,6 +232,7 @@ struct ListCommand: ClusterCommand {
   private func add(_ series: SeriesEntry, hasFiles: Bool, to listed: inout Listed, _ output: Output)
   {
     let central = series.central ?? FileEntry()
+    listed.person = central.patient
     if !central.seriesID.isEmpty, listed.subjects.contains(central.seriesID) { return }
     output.emit(CaseSummary(series).json(.commandLine, isOwn: true))
     listed.subjects.formUnion(central.subjectIDs.dropLast())
@@ -340,7 +345,7 @@ struct ListCommand: ClusterCommand {
       table.add([
         fullIDs ? file.fileID.hex : file.fileID.shortID, shortened(metadata.fileName, to: 32),
         CaseLine.kind(metadata),
-        CaseLine.patient(metadata), Units.bytes(metadata.fileBytes),
+        CaseLine.patient(metadata, of: file.patient), Units.bytes(metadata.fileBytes),
         place(of: file, in: [file.collection]),
         Units.time(
           milliseconds: areRemoved ? file.removedAtMilliseconds : file.storedAtMilliseconds),
