@@ -20,6 +20,14 @@ import UserTestSupport
     issuer: "NEW", id: "N-7", birthDate: "19600102", name: "Zander^Anna", sex: "F",
     isAnnounced: true)
 
+  /// A further series of the first study.
+  private static var undated: KeyValuePairs<DicomTag, String> {
+    [
+      .patientName: "Albers^Anna", .birthDate: "19700102", .sex: "M", .issuer: "OLD",
+      .seriesUID: "1.3.3", .studyDate: "",
+    ]
+  }
+
   private let fixture: UserFixture
   private let patient: [UInt8]
 
@@ -117,6 +125,24 @@ import UserTestSupport
         .series, [.patientID: id, .studyUID: "1.2.2"], returning: [.seriesUID])
       #expect(found == (id == "ID-2" ? [] : [["1.3.2"]]), "\(id)")
     }
+    await fixture.stop()
+  }
+
+  @Test func aResearcherSeesNoChangeAndNoTrueValue() async throws {
+    let researcher = try fixture.network.channel(
+      to: fixture.server.address, of: .imageUser, as: .researcher, "rita")
+    defer { researcher.close() }
+    func seen() async throws -> [SeriesEntry] {
+      try await fixture.items(ListSeriesRequest(), over: researcher).items.compactMap(\.series)
+    }
+    try await fixture.store(scan(3, patient: 1, Self.undated), into: "research")
+    let before = try await seen().map { CaseSummary($0).json(.http, isOwn: true).line }
+    try await write(Self.present, Self.former)
+    let after = try await seen()
+    #expect(after.map { CaseSummary($0).json(.http, isOwn: true).line } == before)
+    #expect(after.count == 3 && after.allSatisfy { !CaseSummary($0).date.isEmpty })
+    let sent = String(decoding: after.flatMap { $0.encoded() }, as: UTF8.self)
+    #expect(!["Zander", "Albers", "19600102", "20240301"].contains { sent.contains($0) })
     await fixture.stop()
   }
 

@@ -69,6 +69,8 @@ import Testing
       anna: "[321]", "PATIENT&patientID=A\\T\\1^^^NORTH": "[321]",
       "PATIENT&patientID=4711": "several_patients[321][4]",
       "PATIENT&patientID=4711&patientBirthDate=1970-01-01T00:00:00": "[4]",
+      // dcm4chee fills in the whole identifier, as HL7 writes it.
+      "PATIENT&patientID=4711^^^NORTH%261.2.3%26ISO^PI": "[321]",
       anna + "&patientName=Cole^Carla": "other_person[321]",
       "PATIENT&patientID=4711^^^WEST": "", "PATIENT&patientID=47*": "",
       anna + "&mostRecentResults=2&viewerType=IHE_BIR": "[32]",

@@ -38,16 +38,17 @@ def test_merged_and_moved_studies_are_found_by_the_ids_of_their_person(lab):
         return {one["0020000D"]["Value"][0]: one["00100020"]["Value"][0] for one in found}
 
     for number, uids in expected.items():
+        present = "1001" if number == "2002" else number
         assert {
             one["study_uid"] for one in sites.lines("series", "ls", "--patient", number)
         } == uids
         assert len(sites.python.cases(patient=number)) == len(uids)
         for level in ("studies", "series", "instances"):
-            assert qido(f"PatientID={number}", level) == dict.fromkeys(uids, number)
+            assert qido(f"PatientID={number}", level) == dict.fromkeys(uids, present)
         query = attributes(QueryRetrieveLevel="STUDY", PatientID=number, StudyInstanceUID="")
         assert {match.StudyInstanceUID for match in station.find(query)[1]} == uids
         person = attributes(QueryRetrieveLevel="PATIENT", PatientID=number)
-        assert [match.PatientID for match in station.find(person)[1]] == [number]
+        assert [match.PatientID for match in station.find(person)[1]] == [present]
         station.move(person)
         assert len(station.received) == len(uids)
 
