@@ -87,7 +87,7 @@ final class WebFixture: Sendable {
   {
     let parts = line.split { " ?&".contains($0) }.map(String.init)
     let query = parts.dropFirst(2).map {
-      $0.split(separator: "=", omittingEmptySubsequences: false)
+      $0.replacing("%26", with: "&").split(separator: "=", omittingEmptySubsequences: false)
     }
     return await Dispatcher(web: web).answer(
       HTTPRequest(
