@@ -13,8 +13,15 @@ def test_a_link_opens_its_patient_through_the_login(hospital, lab):
     folder, provider = lab.folder(), hospital.provider
     people = [(81, "Albers^Anna", "NORTH"), (82, "Albers^Anna", "NORTH"), (83, "<b>Bo", "SOUTH")]
     for number, name, issuer in people:
-        write_ct(folder / f"{number}.dcm", number, 0, PatientID="EHR-7", PatientName=name,
-                 IssuerOfPatientID=issuer, StudyDate=f"19{number}0304")
+        write_ct(
+            folder / f"{number}.dcm",
+            number,
+            0,
+            PatientID="EHR-7",
+            PatientName=name,
+            IssuerOfPatientID=issuer,
+            StudyDate=f"19{number}0304",
+        )
     uploaded = hospital.cluster.command("upload", folder, "--wait")[-1]
     page = hospital.page(logged_in=False)
     referrers = []
