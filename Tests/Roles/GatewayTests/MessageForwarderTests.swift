@@ -41,6 +41,29 @@ import Testing
     }
   }
 
+  @Test func onlyMessagesStopAGatewayOfFormat2() async throws {
+    try await Hospital.run(Hospital.hl7()) { hospital in
+      // That gateway passes barriers with this ending, and fails at any other.
+      func isStopped() -> Bool {
+        hospital.disk.paths.contains {
+          SpoolEntry(name: $0.lastPathPart) != nil && !$0.hasSuffix("rc.2-or-later_object")
+        }
+      }
+      hospital.change { $0.failures = ["1": refusal, "3.1": refusal] }
+      try await hospital.send([slice(1)])
+      #expect(hospital.disk.stopsFormerVersion && !isStopped())
+      try await hospital.send(messages: [Sample.result("1", of: "P1")])
+      #expect(isStopped())
+      try await hospital.restart(Hospital.hl7())
+      #expect(await applied(at: hospital) == [] && isStopped())
+      hospital.change { $0.failures["1"] = nil }
+      try await hospital.restart(Hospital.hl7())
+      #expect(await applied(at: hospital) == ["1"])
+      try await hospital.restart(Hospital.hl7())
+      #expect(hospital.disk.stopsFormerVersion && !isStopped())
+    }
+  }
+
   @Test func aPostponedMessageHoldsBothSidesOfAMergeAndNoOtherPatient() async throws {
     try await Hospital.run(Hospital.hl7()) { hospital in
       hospital.change { $0.failures["1"] = RPCError(.resourceExhausted, "the daily limit") }

@@ -84,21 +84,26 @@ struct FormerSpool {
   }
 }
 
-/// Keeps version 1.0.0-rc.1 from starting. That version would overlook encrypted objects, and could
-/// report their instances as committed.
+/// Keeps former versions from starting. Version 1.0.0-rc.1 would overlook encrypted objects, and
+/// could report their instances as committed. That of format 2 would overlook HL7 messages, and
+/// delete their keys.
 ///
-/// It takes the barrier for a refused object, fails to read the reason because that is a folder,
+/// Each takes the barrier for a refused object, fails to read the reason because that is a folder,
 /// and exits with the barrier's name. Each barrier has its own name, so that the removal of one
 /// cannot hit the next.
 struct FormerVersionBarrier {
+  /// What a barrier protects, with the ending of its name. Format 2 knows and passes the first.
+  enum Scope: String, CaseIterable {
+    case objects = "_00_the-spool-is-encrypted--start-version-1.0.0-rc.2-or-later_object"
+    case messages = "_00_the-spool-is-encrypted-and-has-HL7-messages--start-a-later-version_object"
+  }
+
   private let path: String
   private let disk: any Disk
 
-  private static let ending = "_00_the-spool-is-encrypted--start-version-1.0.0-rc.2-or-later_object"
-
   /// Creates a barrier. It is durable when the folder is.
-  init(number: UInt64, in folder: String, disk: any Disk) throws {
-    self.init(path: "\(folder)/\(number)\(Self.ending)", disk: disk)
+  init(_ scope: Scope, number: UInt64, in folder: String, disk: any Disk) throws {
+    self.init(path: "\(folder)/\(number)\(scope.rawValue)", disk: disk)
     do {
       _ = try disk.createDirectory(path + FormerSpool.refusalEnding, mode: 0o700)
       _ = try disk.open(path, mode: .createNew)
@@ -115,13 +120,20 @@ struct FormerVersionBarrier {
 
   /// Whether a name in the spool's folder belongs to a barrier.
   static func has(_ name: String) -> Bool {
-    name.hasSuffix(ending) || name.hasSuffix(ending + FormerSpool.refusalEnding)
+    Scope.allCases.map(\.rawValue).contains {
+      name.hasSuffix($0) || name.hasSuffix($0 + FormerSpool.refusalEnding)
+    }
   }
 
   static func all(in folder: String, disk: any Disk) throws -> [FormerVersionBarrier] {
-    let numbers = try disk.listDirectory(folder).filter(has).map { $0.prefix { $0 != "_" } }
-    return Set(numbers).sorted().map { Self(path: "\(folder)/\($0)\(ending)", disk: disk) }
+    let ending = FormerSpool.refusalEnding
+    let names = try disk.listDirectory(folder).filter(has).map {
+      $0.hasSuffix(ending) ? String($0.dropLast(ending.count)) : $0
+    }
+    return Set(names).sorted().map { Self(path: "\(folder)/\($0)", disk: disk) }
   }
+
+  func protects(_ scope: Scope) -> Bool { scope == .objects || path.hasSuffix(scope.rawValue) }
 
   /// Removes the barrier. If that fails, the next start tries again.
   func remove() {

@@ -13,7 +13,7 @@ final class Spool: Sendable {
     var charges: [String: UInt64] = [:]
     /// The names of the entries that are still in the plain files of a former version.
     var plain: Set<String> = []
-    /// Invariant: the disk has a barrier while it has an acknowledged, encrypted entry.
+    /// Invariant: the disk has a barrier that protects each acknowledged, encrypted entry.
     var barriers: [FormerVersionBarrier] = []
   }
 
@@ -108,7 +108,7 @@ final class Spool: Sendable {
       try disk.removeIfPresent(path(name))
     }
     if isEachKeyKnown { try keys.keepOnly(needed) }
-    try replace(former)
+    try replace(former, by: entries.contains { $0.kind == .message } ? .messages : .objects)
     return entries.sorted { $0.number < $1.number }
   }
 
@@ -228,11 +228,9 @@ final class Spool: Sendable {
 
   /// Lists an entry before the disk has it, which keeps the barrier up.
   func announce(_ entry: SpoolEntry, charged: UInt64) throws {
-    let hasBarrier = contents.withLock {
-      $0.charges[entry.name] = charged
-      return !$0.barriers.isEmpty
-    }
-    if !hasBarrier { try raiseBarrier() }
+    contents.withLock { $0.charges[entry.name] = charged }
+    let scope: FormerVersionBarrier.Scope = entry.kind == .message ? .messages : .objects
+    if !hasBarrier(scope) { try raiseBarrier(scope) }
   }
 
   /// Releases the charges of entries that have no file. An empty spool loses its barriers.
@@ -250,18 +248,26 @@ final class Spool: Sendable {
   }
 
   /// Replaces the barriers of earlier runs, of which a crash may have left only a part.
-  private func replace(_ former: [FormerVersionBarrier]) throws {
-    if contents.withLock({ $0.charges.count > $0.plain.count && $0.barriers.isEmpty }) {
+  private func replace(_ former: [FormerVersionBarrier], by scope: FormerVersionBarrier.Scope)
+    throws
+  {
+    if contents.withLock({ $0.charges.count > $0.plain.count }), !hasBarrier(scope) {
       // A full disk must not prevent the start.
-      guard (try? raiseBarrier()) != nil else { return contents.withLock { $0.barriers = former } }
+      guard (try? raiseBarrier(scope)) != nil else {
+        return contents.withLock { $0.barriers += former }
+      }
       try disk.synchronizeDirectory(folder)
     }
     for barrier in former { barrier.remove() }
   }
 
-  private func raiseBarrier() throws {
+  private func hasBarrier(_ scope: FormerVersionBarrier.Scope) -> Bool {
+    contents.withLock { $0.barriers.contains { $0.protects(scope) } }
+  }
+
+  private func raiseBarrier(_ scope: FormerVersionBarrier.Scope) throws {
     let number = UInt64.random(in: 0..<1 << 32, using: &Runtime.random)
-    let barrier = try FormerVersionBarrier(number: number, in: folder, disk: disk)
+    let barrier = try FormerVersionBarrier(scope, number: number, in: folder, disk: disk)
     directory.noteChange()
     contents.withLock { $0.barriers.append(barrier) }
   }
