@@ -54,26 +54,42 @@ struct SpoolErasure: Sendable {
       + erase(among: messages)
   }
 
-  /// Deletes the HL7 messages that name an erased patient or study, also as the former one of a
-  /// merge. Returns remarks for the receipt about what stays.
+  /// Deletes the HL7 messages of which each result or change names an erased patient or study.
+  /// Returns remarks for the receipt about what stays.
   private func erase(among messages: [SpoolEntry]) async throws -> [String] {
-    var erased: Set<SpoolEntry> = []
+    var erased: [SpoolEntry] = []
+    var mixed: [SpoolEntry] = []
     var doubtful: Set<SpoolEntry> = []
     var unreadable: [SpoolEntry] = []
     for part in Self.parts(of: messages) {
       let described = await blocking {
-        part.map { ($0, try? services.messages.read($0).subjects(arrivedAt: $0.number)) }
+        part.map { (try? services.messages.read($0).subjects(arrivedAt: $0.number)) ?? [] }
       }
-      unreadable += described.filter { $0.1 == nil }.map(\.0)
-      let subjects = described.flatMap { entry, subjects in (subjects ?? []).map { (entry, $0) } }
-      for asked in Self.parts(of: subjects) {
-        let answer = try await ask(about: asked.map(\.1))
-        erased.formUnion(answer.erased.map { asked[Int($0)].0 })
-        doubtful.formUnion(answer.doubtful.map { asked[Int($0)].0 })
+      let questions = described.enumerated().flatMap { message, items in
+        items.enumerated().flatMap { item, subjects in subjects.map { (message, item, $0) } }
+      }
+      var erasedItems = part.map { _ in Set<Int>() }
+      for asked in Self.parts(of: questions) {
+        let answer = try await ask(about: asked.map(\.2))
+        for (message, item, _) in answer.erased.map({ asked[Int($0)] }) {
+          erasedItems[message].insert(item)
+        }
+        doubtful.formUnion(answer.doubtful.map { part[asked[Int($0)].0] })
+      }
+      for (index, entry) in part.enumerated() {
+        if described[index].isEmpty {
+          unreadable.append(entry)
+        } else if erasedItems[index].count == described[index].count {
+          erased.append(entry)
+        } else if !erasedItems[index].isEmpty {
+          mixed.append(entry)
+        }
       }
     }
-    try await remove(Array(erased))
-    return remarks(on: "HL7 messages", doubtful: Array(doubtful), unreadable: unreadable)
+    try await remove(erased)
+    let unsure = Array(doubtful.subtracting(mixed))
+    return remark(on: mixed, "HL7 messages in its spool name what is erased, but also others")
+      + remarks(on: "HL7 messages", doubtful: unsure, unreadable: unreadable)
   }
 
   /// Splits a list into the parts that fit into one question.
@@ -140,34 +156,33 @@ struct SpoolErasure: Sendable {
 }
 
 extension HL7Message {
-  /// Returns each patient and study that the message names, as the owner compares them with its
-  /// tombstones. Returns nil if the message is too broken to tell whom it concerns.
-  fileprivate func subjects(arrivedAt milliseconds: UInt64) -> [SpooledInstance]? {
-    var named = patients.map { (studyUID: "", patient: $0) }
-    switch content {
-    case .results(let results):
-      named += results.filter { !$0.studyUID.isEmpty }.map { ($0.studyUID, $0.patient) }
-    case .changes(let changes):
-      for change in changes {
-        guard var former = change.former else { continue }
-        // MRG has no birth date and seldom a name, and an id alone does not prove who is meant.
-        former.birthDate = change.patient.birthDate
-        if former.name.isEmpty { former.name = change.patient.name }
-        named.append(("", former))
-      }
-    case .malformed: if patients.allSatisfy(\.ids.isEmpty) { return nil }
-    case .unused: break
-    }
-    func cut(_ value: String) -> String { value.shortened(toBytes: 400) }
-    return named.flatMap { uid, patient in
-      zip(patient.ids.isEmpty ? [""] : patient.ids, patient.issuers + [""]).map { id, issuer in
+  /// Returns the patients and studies of each result or change, as the owner compares them with its
+  /// tombstones. Returns none if the message is too broken to tell whom it concerns.
+  fileprivate func subjects(arrivedAt milliseconds: UInt64) -> [[SpooledInstance]] {
+    func names(of patient: HL7Patient, study uid: String = "") -> [SpooledInstance] {
+      func cut(_ value: String) -> String { value.shortened(toBytes: 400) }
+      return zip(patient.ids.isEmpty ? [""] : patient.ids, patient.issuers + [""]).map {
         let alias = PatientAlias(
-          issuer: cut(issuer), id: cut(id), birthDate: cut(patient.birthDate),
-          name: cut(patient.name))
+          issuer: cut($1), id: cut($0), birthDate: cut(patient.birthDate), name: cut(patient.name))
         return SpooledInstance(
           study: ListedStudy(studyUid: cut(uid), patient: alias),
           arrivedAtMilliseconds: milliseconds)
       }
+    }
+    switch content {
+    case .results(let results):
+      return results.map { names(of: $0.patient, study: $0.studyUID) }
+    case .changes(let changes):
+      return changes.map { change in
+        guard let stated = change.former else { return names(of: change.patient) }
+        // MRG has no birth date and seldom a name, and an id alone does not prove who is meant.
+        var former = stated
+        former.birthDate = change.patient.birthDate
+        if former.name.isEmpty { former.name = change.patient.name }
+        return [change.patient, stated, former].flatMap { names(of: $0) }
+      }
+    case .malformed, .unused:
+      return patients.allSatisfy(\.ids.isEmpty) ? [] : patients.map { names(of: $0) }
     }
   }
 }

@@ -151,6 +151,28 @@ import Testing
     }
   }
 
+  @Test func anErasureKeepsAndNamesAMessageThatAlsoConcernsAnotherPatient() async throws {
+    try await Hospital.run(Hospital.hl7()) { hospital in
+      hospital.change {
+        $0.failures = ["1": refusal, "2": refusal, "3": refusal]
+        $0.erasedPatients = ["P1"]
+      }
+      func more(_ message: String) -> String { String(message.drop { $0 != "\r" }.dropFirst()) }
+      try await hospital.send(messages: [
+        Sample.result("1", of: "P1") + more(Sample.result("8", of: "P2")),
+        Sample.merge("2", "P1", into: "P3") + more(Sample.merge("8", "P4", into: "P5")),
+        Sample.result("3", of: "P1") + more(Sample.result("9", of: "P1")),
+      ])
+      #expect(await applied(at: hospital) == [])
+      var bulletin = Bulletin()
+      bulletin.erasures = [PendingErasure(number: 1)]
+      hospital.gateway.follow(bulletin)
+      let remarks = try await hospital.gateway.purge(through: 0)
+      #expect(remarks.count == 1 && remarks[0].hasPrefix("2 HL7 messages in its spool name what"))
+      #expect(status(of: hospital).refused.map(\.controlID) == ["1", "2"])
+    }
+  }
+
   @Test func anErasureTakesWaitingAndRefusedMessagesAndNamesUnreadableOnes() async throws {
     try await Hospital.run(Hospital.hl7()) { hospital in
       hospital.change {
