@@ -218,21 +218,29 @@ package final class GatewayService: NodeService {
 
   // MARK: calls
 
+  func retry(_ numbers: [UInt64], withObjects: Bool) -> RefusedCount {
+    RefusedCount(
+      objects: withObjects ? UInt64(services.forwarder.retry(numbers)) : 0,
+      messages: UInt64(services.messages.retry(numbers)))
+  }
+
+  /// - Parameter withObjects: false for a web server, which must not destroy the only copy of a
+  ///   picture.
+  func discard(_ numbers: [UInt64], withObjects: Bool) async throws -> RefusedCount {
+    let objects = withObjects ? try await services.forwarder.discard(numbers) : 0
+    let messages = try await services.messages.discard(numbers)
+    return RefusedCount(objects: UInt64(objects), messages: UInt64(messages))
+  }
+
   package func register(on router: inout Router) {
-    let forwarder = services.forwarder
-    let messages = services.messages
     router.unary(PacsGatewayMethods.gatewayStatus) { _, _ in self.status }
     router.unary(PacsGatewayMethods.retryRefused) { request, call in
-      let count = RefusedCount(
-        objects: UInt64(forwarder.retry(request.numbers)),
-        messages: UInt64(messages.retry(request.numbers)))
+      let count = self.retry(request.numbers, withObjects: call.caller?.role != .web)
       call.audit(detail: count.auditDetail)
       return count
     }
     router.unary(PacsGatewayMethods.discardRefused) { request, call in
-      let objects = try await forwarder.discard(request.numbers)
-      let discarded = try await messages.discard(request.numbers)
-      let count = RefusedCount(objects: UInt64(objects), messages: UInt64(discarded))
+      let count = try await self.discard(request.numbers, withObjects: call.caller?.role != .web)
       call.audit(detail: count.auditDetail)
       return count
     }

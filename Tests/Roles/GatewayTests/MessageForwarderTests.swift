@@ -108,10 +108,38 @@ import Testing
       let forwarder = hospital.gateway.services.messages
       #expect(forwarder.retry([refused[0].number]) == 1)
       #expect(await applied(at: hospital) == ["3", "1"])
-      #expect(try await forwarder.discard([]) == 1)
+      #expect(try await forwarder.discard([refused[1].number]) == 1)
       try await hospital.restart(Hospital.hl7())
       #expect(await applied(at: hospital) == ["3", "1"])
       #expect(hospital.gateway.status.spoolBytes == 0)
+    }
+  }
+
+  @Test func messagesAreDiscardedOnlyByNumberAndObjectsNotByAWebServer() async throws {
+    try await Hospital.run(Hospital.hl7()) { hospital in
+      hospital.change { $0.failures = ["1": refusal, "3.1": refusal] }
+      try await hospital.send([slice(1)])
+      try await hospital.send(messages: [Sample.result("1", of: "P1")])
+      await eventually {
+        hospital.gateway.status.refusedObjects == 1 && status(of: hospital).refusedCount == 1
+      }
+      let object = hospital.gateway.status.refused.map(\.number)
+      for numbers in [[], object] {
+        #expect(try await hospital.gateway.discard(numbers, withObjects: false) == RefusedCount())
+      }
+      #expect(try await hospital.gateway.discard([], withObjects: true) == RefusedCount(objects: 1))
+      #expect(status(of: hospital).refusedCount == 1)
+    }
+  }
+
+  @Test func theRefusedMessagesOfOneSenderHideNoOther() async throws {
+    try await Hospital.run { hospital in
+      let entries = (UInt64(1)...102).map {
+        SpoolEntry(number: $0, kind: .message, title: $0 < 102 ? "flood" : "lab", instance: "x")
+      }
+      hospital.gateway.services.messages.add(entries.map { QueuedMessage($0, nil) })
+      await eventually { status(of: hospital).refusedCount == 102 }
+      #expect(status(of: hospital).refused.map(\.number) == Array(1...50) + [102])
     }
   }
 

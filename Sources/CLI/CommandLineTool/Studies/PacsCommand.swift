@@ -32,7 +32,7 @@ struct PacsStatusCommand: ClusterCommand {
       failing, behind), hours, paused, problem, lag_seconds, compared_at_milliseconds, rounds, \
       studies, waiting_studies, missing_objects, incomplete_days, bytes_per_second, \
       studies_per_hour, expected_end_milliseconds, undated, undated_studies, calendar (year, \
-      days); {"type":"refused_message"} and {"type":"waiting_message"} for the oldest 100 such HL7 \
+      days); {"type":"refused_message"} and {"type":"waiting_message"} for up to 100 such HL7 \
       messages, with number, sender, message_type, control_id, received_at_milliseconds, reason; \
       then one {"type":"gateway"} with node, title, purpose, \
       associations, waiting, oldest_waiting_seconds, waiting_queries, refused, spool_bytes, \
@@ -192,24 +192,22 @@ extension MirrorStatus {
 struct RefusedOptions: ParsableArguments, Sendable {
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "Numbers from 'sfmedir admin pacs status'.") var numbers: [UInt64] = []
-  @Flag(help: "All refused objects and messages.") var all = false
-
-  func validate() throws {
-    guard all == numbers.isEmpty else { throw ValidationError("give either numbers or --all") }
-  }
 
   func apply(
     _ method: Method<RefusedSelection, RefusedCount>, done: String, _ output: Output
   ) async throws -> ExitStatus {
     let reply = try await connection.remote(.gateway, output).call(
       method, RefusedSelection(numbers: numbers))
-    let total = reply.objects + reply.messages
-    output.emit(["type": "summary", done: JSONValue(total)])
-    if reply.objects > 0 || total == 0 {
-      output.print("\(Units.count(reply.objects, "object")) \(done)")
-    }
-    if reply.messages > 0 { output.print("\(Units.count(reply.messages, "message")) \(done)") }
-    return total < Set(numbers).count ? .notFound : .success
+    reply.print(as: done, to: output)
+    return reply.objects + reply.messages < Set(numbers).count ? .notFound : .success
+  }
+}
+
+extension RefusedCount {
+  fileprivate func print(as done: String, to output: Output) {
+    output.emit(["type": "summary", done: JSONValue(objects + messages)])
+    if objects > 0 || messages == 0 { output.print("\(Units.count(objects, "object")) \(done)") }
+    if messages > 0 { output.print("\(Units.count(messages, "message")) \(done)") }
   }
 }
 
@@ -225,7 +223,12 @@ struct PacsRetryCommand: ClusterCommand {
       """)
 
   @OptionGroup var objects: RefusedOptions
+  @Flag(help: "All refused objects and messages.") var all = false
   var connection: ConnectionOptions { objects.connection }
+
+  func validate() throws {
+    if all != objects.numbers.isEmpty { throw ValidationError("give either numbers or --all") }
+  }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try await objects.apply(PacsGatewayMethods.retryRefused, done: "queued", output)
@@ -247,9 +250,30 @@ struct PacsDiscardCommand: ClusterCommand {
       """)
 
   @OptionGroup var objects: RefusedOptions
+  @Flag(help: "All refused objects, and no message.") var all = false
+  @Option(help: ArgumentHelp("All refused messages of this HL7 sender.", valueName: "name"))
+  var sender: String?
   var connection: ConnectionOptions { objects.connection }
 
+  func validate() throws {
+    guard [!objects.numbers.isEmpty, all, sender != nil].count(where: { $0 }) == 1 else {
+      throw ValidationError("give either numbers or --all or --sender")
+    }
+  }
+
   func execute(_ output: Output) async throws -> ExitStatus {
-    try await objects.apply(PacsGatewayMethods.discardRefused, done: "discarded", output)
+    let method = PacsGatewayMethods.discardRefused
+    guard let sender else { return try await objects.apply(method, done: "discarded", output) }
+    let gateway = try await connection.remote(.gateway, output)
+    var count = RefusedCount()
+    // The status lists only the oldest messages of each sender.
+    while true {
+      let status = try await gateway.call(PacsGatewayMethods.gatewayStatus, Empty())
+      let numbers = (status.messages?.refused ?? []).filter { $0.sender == sender }.map(\.number)
+      if numbers.isEmpty { break }
+      count.messages += try await gateway.call(method, RefusedSelection(numbers: numbers)).messages
+    }
+    count.print(as: "discarded", to: output)
+    return count.messages > 0 ? .success : .notFound
   }
 }

@@ -72,7 +72,7 @@ final class MessageForwarder: Sendable {
     return change { $0.hasten(where: isChosen) + $0.retry(where: isChosen) }
   }
 
-  /// Deletes refused or waiting messages; all refused ones if no number is given.
+  /// Deletes these refused or waiting messages.
   func discard(_ numbers: [UInt64]) async throws -> Int {
     let chosen = Set(numbers)
     let (messages, running) = state.withLock { ($0.queue.take(chosen), $0.running) }
@@ -105,7 +105,11 @@ final class MessageForwarder: Sendable {
     status.refusedCount = UInt64(refused.count)
     status.oldestWaitingSeconds = (waiting.first?.entry.age.wholeMilliseconds ?? 0) / 1000
     status.waiting = waiting.map { described($0, reason: $0.problem) }
-    status.refused = refused.keys.sorted().prefix(Self.listed).compactMap { refused[$0] }.map {
+    // The senders share the list, so that the flood of one hides no other.
+    let bySender = Dictionary(grouping: refused.values, by: \.entry.title).values
+    let share = max(1, Self.listed / max(1, bySender.count))
+    let oldest = bySender.flatMap { $0.sorted { $0.number < $1.number }.prefix(share) }
+    status.refused = oldest.sorted { $0.number < $1.number }.map {
       described($0, reason: $0.entry.refusal ?? "")
     }
     problems += Set(waiting.map(\.problem)).subtracting([""]).sorted().map { "applying: \($0)" }

@@ -101,10 +101,9 @@ struct MessageQueue {
     return places.count
   }
 
-  /// Removes and returns these messages, or all refused ones if no number is given.
+  /// Removes and returns these messages.
   mutating func take(_ numbers: Set<UInt64>) -> [QueuedMessage] {
-    var taken = refused.values.filter { numbers.isEmpty || numbers.contains($0.number) }
-    for message in taken { refused[message.number] = nil }
+    var taken = numbers.compactMap { refused.removeValue(forKey: $0) }
     taken += waiting.filter { numbers.contains($0.number) }
     waiting.removeAll { numbers.contains($0.number) }
     for message in taken { chargedBytes[message.entry.title]? -= message.charge }

@@ -41,9 +41,10 @@ struct MessageRoutes {
     let numbers =
       try needsNumber || body.has("number") ? [body.number("number", in: Self.numbers)] : []
     let count = try await call(method, RefusedSelection(numbers: numbers), at: gateway)
-    let total = count.messages + count.objects
-    guard total >= numbers.count else { throw Problem(404, "No such message waits any more.") }
-    return HTTPResponse(json: [done: JSONValue(total)])
+    guard count.messages >= numbers.count else {
+      throw Problem(404, "No such message waits any more.")
+    }
+    return HTTPResponse(json: [done: JSONValue(count.messages)])
   }
 
   private func call<Request, Reply>(
@@ -53,6 +54,13 @@ struct MessageRoutes {
       throw Problem(404, "The site has no such gateway.", advice: "Health lists the daemons.")
     }
     defer { channel.close() }
-    return try await context.site.calling(channel).call(method, request, seconds: 60)
+    do {
+      return try await context.site.calling(channel).call(method, request, seconds: 15)
+    } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
+      // An installation that is older than this route may not allow the connection.
+      throw Problem(
+        503, "The gateway does not answer the web server.",
+        advice: "Use 'sfmedir admin pacs status', or let the web server reach the gateway's port.")
+    }
   }
 }

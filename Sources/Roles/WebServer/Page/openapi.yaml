@@ -384,7 +384,7 @@ paths:
       responses:
         <<: *problems
         "200":
-          description: Each list has the oldest 100.
+          description: Each list has up to 100 of the oldest.
           content:
             application/json:
               schema:
@@ -404,7 +404,7 @@ paths:
           application/json:
             schema: {type: object, required: [gateway], additionalProperties: false,
                      properties: {gateway: {type: string, minLength: 1, maxLength: 127},
-                                  number: {type: integer, minimum: 1, maximum: 9007199254740992, description: "Without it, all refused messages and objects."}}}
+                                  number: {type: integer, minimum: 1, maximum: 9007199254740992, description: "Without it, all refused messages."}}}
       responses:
         <<: *problems
         "200": {description: The gateway tries again., content: {application/json: {schema: {type: object, required: [queued], properties: {queued: {type: integer}}}}}}
