@@ -108,6 +108,17 @@ import Testing
     }
   }
 
+  @Test func aFrameWithoutAStartOrAnEndIsCounted() async throws {
+    try await Hospital.run(Hospital.hl7()) { hospital in
+      let messages = (1...3).map { Sample.result("\($0)", of: "P1") }
+      let client = try PlainClient(port: hospital.hl7Port)
+      client.send("\(messages[0])\u{1C}\r\u{0B}\(messages[1])\u{0B}\(messages[2])\u{1C}\r")
+      await eventually { hospital.state.messages == ["ris 3"] }
+      #expect(hospital.gateway.status.messages?.turnedAway == 2)
+      withExtendedLifetime(client) {}
+    }
+  }
+
   @Test func forgottenConnectionsMakeRoomForANewOne() async throws {
     try await Hospital.run(Hospital.hl7()) { hospital in
       let idle = try (0..<HL7Reception.maximumOfSender).map { _ in

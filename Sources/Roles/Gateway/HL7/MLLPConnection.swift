@@ -54,7 +54,7 @@ final class MLLPConnection: TransportOwner, @unchecked Sendable {
   func close() {
     guard exchange(&isOpen, with: false) else { return }
     if reader.isInFrame {
-      port.intake.countBrokenFrame(from: sender?.name ?? "")
+      port.intake.countBrokenFrames(1, from: sender?.name ?? "")
       reader.dropMessage()
     }
     transport.close()
@@ -127,6 +127,7 @@ final class MLLPConnection: TransportOwner, @unchecked Sendable {
     transport.acknowledgeNow()
     lastActive = .now
     frames += reader.receive(bytes)
+    port.intake.countBrokenFrames(reader.takeBrokenFrames(), from: sender?.name ?? "")
     if reader.heldBytes > Self.smallBytes, !hasLargePlace {
       hasLargePlace = port.takeLargePlace()
       if !hasLargePlace { reader.dropMessage() }

@@ -1,3 +1,5 @@
+import Base
+
 /// Cuts a stream of bytes into the frames of MLLP, the framing of HL7 v2 over TCP: a start byte,
 /// the message, an end byte and a carriage return. Bytes between frames are ignored, so the
 /// carriage return may be missing.
@@ -26,6 +28,7 @@ struct MLLPReader {
   private let maximumBytes: Int
   private var state = State.between
   private var message: [UInt8] = []
+  private var brokenFrames = 0
 
   init(maximumBytes: Int) { self.maximumBytes = maximumBytes }
 
@@ -41,7 +44,9 @@ struct MLLPReader {
     var rest = bytes[...]
     while !rest.isEmpty {
       guard isInFrame else {
-        guard let first = rest.firstIndex(of: Self.start) else { break }
+        let first = rest.firstIndex(of: Self.start) ?? rest.endIndex
+        brokenFrames += rest[..<first].count { $0 == Self.end }
+        if first == rest.endIndex { break }
         rest = rest[(first + 1)...]
         state = .reading
         continue
@@ -61,6 +66,9 @@ struct MLLPReader {
     return frames
   }
 
+  /// Returns the number of frames without a start or without an end since the last call.
+  mutating func takeBrokenFrames() -> Int { exchange(&brokenFrames, with: 0) }
+
   /// Frees the unfinished message. Its frame ends as ``Frame/dropped(_:)``.
   mutating func dropMessage() { skip(as: Frame.dropped) }
 
@@ -69,10 +77,12 @@ struct MLLPReader {
     message += UnsafeRawBufferPointer(rebasing: bytes)
     // A start byte before a header means that the sender has given up the message before it. Any
     // other one is text: word processors write it for a line break.
-    let place = (searched..<message.count).last {
+    let places = (searched..<message.count).filter {
       message[$0] == Self.start && message[$0...].starts(with: Self.restart)
     }
-    if let place { message = Array(message[(place + 1)...]) }
+    // A doubled start byte has no message before it.
+    brokenFrames += places.count { $0 > 0 }
+    if let place = places.last { message = Array(message[(place + 1)...]) }
     if message.count > maximumBytes { skip(as: Frame.tooLarge) }
   }
 

@@ -36,9 +36,10 @@ final class MessageIntake: Sendable {
       unixSeconds: Int(Runtime.clock.wallMilliseconds() / 1000))
   }
 
-  /// Counts a message whose connection has ended before it.
-  func countBrokenFrame(from sender: String) {
-    countTurnedAway(from: sender, "its frame has not ended")
+  /// Counts messages that get no answer, because their frames have no start or no end.
+  func countBrokenFrames(_ count: Int, from sender: String) {
+    guard count > 0 else { return }
+    countTurnedAway(count, from: sender, "its frame lacks MLLP's start byte or end byte")
   }
 
   func report(into status: inout MessageStatus) {
@@ -105,8 +106,8 @@ final class MessageIntake: Sendable {
     }
   }
 
-  private func countTurnedAway(from sender: String, _ reason: String) {
-    counters.withLock { $0.turnedAway += 1 }
+  private func countTurnedAway(_ count: Int = 1, from sender: String, _ reason: String) {
+    counters.withLock { $0.turnedAway += UInt64(count) }
     context.warn("HL7 message turned away", ["sender": "\(sender)", "reason": "\(reason)"])
   }
 }
