@@ -146,6 +146,20 @@ def test_health_shows_a_refused_message_until_staff_discard_it(clinic, chromium,
     clinic.cluster.command("status", "--wait", 120)
 
 
+@pytest.mark.short
+def test_refused_messages_are_discarded_by_their_sender_and_not_with_all_objects(clinic):
+    person = Person("P999998", "Quoll", "Quirin", "19700302", "M")
+    result = Result(0, person, "A999998", "O1", "F", "There is no fracture.")
+    messages = [Message(f"BAD-{n}", n, result, character_set="KLINGON") for n in range(130)]
+    send(clinic.lab, clinic.port, messages)
+    wait_for("the refusals", lambda: clinic.gateway.status()["refused_messages"] == 130)
+    discard = ("admin", "pacs", "discard")
+    assert clinic.cluster.command(*discard, "--all")[-1]["discarded"] == 0
+    assert clinic.sites.run(*discard, "--sender", "lab")[0] == 66
+    assert clinic.cluster.command(*discard, "--sender", "ris")[-1]["discarded"] == 130
+    clinic.drain()
+
+
 @pytest.mark.timeout(3600)
 def test_a_day_of_5000_messages_with_two_kills_equals_the_model(lab):
     day = Day(FULL_SIZE, seed=2)

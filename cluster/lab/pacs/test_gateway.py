@@ -18,7 +18,16 @@ import pytest
 from pydicom import uid
 
 from cluster.lab.dicom.objects import encoded, patient, scan
-from cluster.lab.harness import HOST, PROGRAMS, kill, peak_mebibytes, run, timed, wait_for
+from cluster.lab.harness import (
+    HOST,
+    PROGRAMS,
+    free_port,
+    kill,
+    peak_mebibytes,
+    run,
+    timed,
+    wait_for,
+)
 from cluster.lab.pacs.gateway import Gateway, application, dcmtk
 from cluster.lab.pacs.hospital import Hospital
 
@@ -266,6 +275,68 @@ def test_tls_admits_only_the_right_certificate(hospital, gateway, certificates):
     assert not admits("stranger", title="CT")
     assert not admits("gateway", title="PACS")
     assert dcmtk("echoscu", gateway.port, "-aet", "PACS", check=False).returncode != 0
+
+
+def admission(sender="RIS"):
+    """A framed HL7 message of an unused type. Its answer repeats the sender."""
+    return f"\vMSH|^~\\&|{sender}|{sender}|||20260105||ADT^A01|1|P|2.5\r\x1c\r".encode()
+
+
+def is_acknowledged(connection):
+    answer = b""
+    with contextlib.suppress(ConnectionError, ssl.SSLError):
+        connection.sendall(admission())
+        while b"\x1c" not in answer and (more := connection.recv(4096)):
+            answer += more
+    return b"MSA|AA|1" in answer
+
+
+@pytest.mark.short
+def test_hl7_over_tls_admits_only_the_right_certificate(lab, gateway, certificates):
+    plain, secure = free_port(), free_port()
+    gateway.start(lab, f"""
+        hl7_listen = "{HOST}:{plain}"
+        hl7_senders = [{{name = "ris", tls_name = "pacs"}}]
+        [tls]
+        hl7_listen = "{HOST}:{secure}"
+        certificate_file = "{certificates}/gateway.pem"
+        key_file = "{certificates}/gateway.key"
+        authority_file = "{certificates}/authority.pem"
+        """)
+
+    def admits(name, version):
+        context = ssl.create_default_context(cafile=certificates / "authority.pem")
+        context.minimum_version = context.maximum_version = version
+        if name:
+            context.load_cert_chain(certificates / f"{name}.pem", certificates / f"{name}.key")
+        with contextlib.suppress(ConnectionError, ssl.SSLError):
+            with socket.create_connection((HOST, secure), timeout=60) as raw:
+                with context.wrap_socket(raw, server_hostname="gateway") as connection:
+                    return is_acknowledged(connection) and is_acknowledged(connection)
+        return False
+
+    for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+        names = ("pacs", None, "stranger", "gateway")
+        assert [name for name in names if admits(name, version)] == ["pacs"]
+    with socket.create_connection((HOST, plain), timeout=60) as connection:
+        assert not is_acknowledged(connection)
+    assert gateway.status()["unused_messages"] == {"ADT^A01": 4}
+
+
+@pytest.mark.short
+def test_an_hl7_sender_that_never_reads_loses_only_its_connection(lab, gateway):
+    port = free_port()
+    gateway.start(lab, f"""
+        timeout_seconds = 1
+        hl7_listen = "{HOST}:{port}"
+        hl7_senders = [{{name = "ris", from = ["{HOST}"]}}]
+        """)
+    with socket.create_connection((HOST, port), timeout=60) as other:
+        with socket.create_connection((HOST, port), timeout=60) as deaf:
+            with pytest.raises(ConnectionError):
+                for _ in range(500):
+                    deaf.sendall(admission("R" * 250) * 1000)
+        assert is_acknowledged(other)
 
 
 @pytest.mark.short
