@@ -100,6 +100,17 @@ import Testing
     #expect(try await reports(of: her) == [])
   }
 
+  @Test func aFileAppliesAResultThatComesBeforeTheChangeOfItsPatient() async throws {
+    let her = try await fixture.study(1, of: .anna)
+    let renumbered = "500||Albers^Anna||19580714|F"
+    let file =
+      result("A1", "No tear.", of: renumbered)
+      + message("ADT^A47", "PID|||\(renumbered)", "MRG|100")
+    #expect(try await run(file, isPreview: true) == [.changed, .changed])
+    #expect(try await run(file) == [.changed, .changed])
+    #expect(try await reports(of: her) == ["No tear."])
+  }
+
   @Test func whatIsNotAppliedDoesNotLookLikeASuccess() async throws {
     try await fixture.study(1, of: .anna)
     let wrong = result("A1", "His.", of: "100||Brandt^Bernd")

@@ -58,6 +58,7 @@ struct MessageRun {
       }
     }
     if mode == .preview { try await run.foresee() }
+    if mode == .whole { try await run.retryOvertaken() }
     return run.results
   }
 
@@ -179,13 +180,30 @@ struct MessageRun {
     if mode == .separate, !error.refusesMessage { held[groups[index]] = error }
   }
 
-  // MARK: Previews
+  // MARK: Results before their patients
 
-  /// Previews again each result that fails only because a preview does not apply the announcements
-  /// before it. It then may have any of their ids, and is compared with the last one's values.
+  /// Whether a result has failed because its ids or values are not those of its study's patient.
+  private func missesPatient(_ index: Int) -> Bool {
+    changes[index] != nil
+      && [.notStored, .severalPatients].contains(results[index].failure?.reason)
+  }
+
+  /// Sends each refused result again whose patient has changed after it, as a gateway does.
+  private mutating func retryOvertaken() async throws {
+    var lastChanges: [Int: Int] = [:]
+    for index in rows.indices where rows[index].announcement != nil {
+      if results[index].status == .changed { lastChanges[groups[index]] = index }
+    }
+    let again = rows.indices.filter { missesPatient($0) && lastChanges[groups[$0]] ?? 0 > $0 }
+    for part in again.calls(sizeBytes: { sizeBytes(of: $0) }) { try await send(part) }
+  }
+
+  /// Previews again each result that fails only because a preview applies no announcements. It then
+  /// may have any of their ids, and is compared with the values of the last one before it, or else
+  /// of the last one of all.
   private mutating func foresee() async throws {
     var announced: [Int: (ids: [String], last: Int)] = [:]
-    var again: [(index: Int, change: LabelChange)] = []
+    var missing: [(index: Int, earlier: (ids: [String], last: Int)?)] = []
     for index in rows.indices {
       let earlier = announced[groups[index]]
       if let announcement = rows[index].announcement {
@@ -195,14 +213,19 @@ struct MessageRun {
         }
         let ids = (announcement.numbers + announcement.formerNumbers).map(\.id)
         announced[groups[index]] = (Array(((earlier?.ids ?? []) + ids).suffix(64)), index)
-      } else if let earlier, var change = changes[index], let target = change.target,
-        [.notStored, .severalPatients].contains(results[index].failure?.reason),
-        rows[earlier.last].announcement?.fits(target) == true
-      {
-        change.target?.patientIDs += earlier.ids
-        change.target?.described = nil
-        again.append((index, change))
+      } else if missesPatient(index) {
+        missing.append((index, earlier))
       }
+    }
+    var again: [(index: Int, change: LabelChange)] = []
+    for (index, earlier) in missing {
+      guard var change = changes[index], let target = change.target else { continue }
+      let candidates = [earlier, announced[groups[index]]].compactMap { $0 }
+      let fitting = candidates.first { rows[$0.last].announcement?.fits(target) == true }
+      guard let fitting else { continue }
+      change.target?.patientIDs += fitting.ids
+      change.target?.described = nil
+      again.append((index, change))
     }
     for part in again.calls(sizeBytes: { $0.change.encodedByteCount }) {
       for (asked, outcome) in zip(part, try await calls.label(part.map(\.change)))
