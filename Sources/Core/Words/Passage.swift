@@ -42,9 +42,9 @@ struct Passage {
   private(set) var roles: [Int: SectionRole?] = [:]
 
   init(_ text: String, sections: [SectionedReport.Section] = []) {
-    let bytes = Array(text.utf8)
-    self.bytes = bytes
-    words = Word.all(in: text)
+    self.bytes = Array(text.utf8)
+    let bytes = TickBoxes(self.bytes).bytes
+    words = Word.all(in: String(decoding: bytes, as: UTF8.self))
     gaps = zip([0] + words.map(\.range.upperBound), words.map(\.range.lowerBound) + [bytes.count])
       .map { Gap(between: bytes[$0..<$1], isLast: $1 == bytes.count) }
     var at = 0

@@ -16,14 +16,6 @@ struct ContentTree {
     "presence", "present", "certainty", "context", "status", "assertion", "likelihood",
   ]
   private static let negationWords: Set<String> = ["negation", "negated", "absent", "absence"]
-  /// The coded answers in the words that the search understands.
-  private static let answers: [(word: String, codes: Set<String>)] = [
-    ("absent", ["410516002", "2667000", "272519000", "410594000", "R-4089B", "RID28473"]),
-    ("possible", ["410590009", "60022001", "415684004", "261665006", "64957009", "82334004"]),
-    ("probable", ["410592001", "2931005"]), ("unlikely", ["410593006"]),
-  ]
-  private static let yes: Set<String> = ["373066001", "R-0038D", "yes", "true"]
-  private static let no: Set<String> = ["373067005", "R-00339", "no", "false"]
   /// The values of a temporal context that place a finding in the past.
   private static let past: Set<String> = ["410513005", "410587003", "410589000"]
   private static let language = "121049"
@@ -112,8 +104,8 @@ struct ContentTree {
       item.nameCode != Self.language, item.string(.relationship)?.hasSuffix("CONTEXT") != true
     else { return nil }
     let words = item.name.lowercased().split { !$0.isLetter }.map(String.init)
-    let isYes = Self.yes.contains(item.valueCode) || Self.yes.contains(value)
-    let isNo = Self.no.contains(item.valueCode) || Self.no.contains(value)
+    let isYes = CodedAnswer(code: item.valueCode) == .yes || ["yes", "true"].contains(value)
+    let isNo = CodedAnswer(code: item.valueCode) == .no || ["no", "false"].contains(value)
     if words.count <= 2, words.contains(where: Self.negationWords.contains), isYes || isNo {
       return isYes ? "absent" : "present"
     }
@@ -126,7 +118,7 @@ struct ContentTree {
   }
 
   private func shownValue(of item: DataSet) -> String {
-    let known = Self.answers.first { $0.codes.contains(item.valueCode) }?.word
+    let known = CodedAnswer(code: item.valueCode)?.rawValue
     return (["", "en", "eng"].contains(record.language) ? known : nil) ?? item.value ?? ""
   }
 

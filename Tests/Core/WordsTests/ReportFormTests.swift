@@ -89,6 +89,11 @@ private let englishSite = Mutex(
     "Finding | Right | Left\nPneumothorax | no | no\nEffusion | no | yes",
     "Pneumothorax: no\nEffusion: left: no, right: yes", "No pneumothorax | Effusion",
     "Pneumothorax [ ]\nEffusion [x]", "☐ Pneumothorax\n☒ Effusion",
+    "Pneumothorax: ☐ yes ☒ no\nEffusion: ☒ yes ☐ no",
+    "Effusion [x] yes [ ] no Pneumothorax [ ] yes [X] no",
+    "Pneumothorax yes ☐ no ☒\nEffusion: yes ☑ no ☐",
+    "Pneumothorax:\n☐ yes\n☒ no\nEffusion:\n☒ yes\n☐ no",
+    "Pneumothorax ☒ none ☐ small ☐ large\nEffusion ☐ none ☒ small ☐ large",
     "[x] Effusion\n[ ] Pneumothorax",
     "Impression: no\npneumothorax. Effusion.",
   ])
@@ -101,6 +106,7 @@ private let englishSite = Mutex(
     "Pneumothorax: not assessed", "Pneumothorax | n/a\nEffusion | no", "Pneumothorax? Unknown.",
     "Pneumothorax\tnicht beurteilbar", "Pneumothorax : non évalué", "Neumotórax | no valorable",
     "A pneumothorax cannot be assessed.", "Pneumothorax | possible", "Pneumothorax | yes | no",
+    "Pneumothorax: ☐ yes ☐ no", "Pneumothorax | ☐ | ☒",
   ])
   func anOpenAnswerIsNeitherAFindingNorItsAbsence(report: String) { expect(.suspected, in: report) }
 
@@ -164,7 +170,7 @@ private let englishSite = Mutex(
   @Test(arguments: [
     "Pneumothorax uitgesloten.", "Pneumothorax vyloucen.", "Pneumothorax links verdwenen.",
     "Pneumothorax kizárható.", "Geen pneumothorax.", "Sağ kostada KIRIK", "Очаг.", "右肺结节",
-    "Stanzbiopsie: Synovialsarkom.", "Pneumothorax: nej",
+    "Stanzbiopsie: Synovialsarkom.", "Pneumothorax: nej", "Niente pneumothorax.",
   ])
   func aShortReportThatShowsAnotherLanguageIsNot(report: String) { expect(.unknown, in: report) }
 

@@ -48,7 +48,7 @@ struct HL7Body {
   static func diagnoses(in fields: HL7Fields, as topic: HL7Topic) throws(HL7Error) -> [String] {
     guard codedTypes.contains(fields.value(2).uppercased()) else { return [] }
     return try values(5, of: fields, components: 3).filter {
-      $0[0].isCode && (topic.kind == .diagnosis || topic.takesAsDiagnosis(system: $0[2]))
+      $0[0].isCode && (topic.kind == .diagnosis || topic.takesAsDiagnosis($0))
     }.map { $0[0] }
   }
 
@@ -145,8 +145,13 @@ struct HL7Body {
       var entry = blank
       entry.isValue = true
       entry.text = meaning ?? HL7Answer.meaning(of: texts[0]) ?? texts[0]
+      // The search may not know a meaning such as "Absence findings (qualifier value)".
+      let isLocal = texts[2] == "L" || texts[2].hasPrefix("99")
+      if !isLocal, HL7Answer(entry.text) == nil, CodedAnswer(code: texts[0]) != nil {
+        entry.text = HL7Answer.meaning(of: texts[0]) ?? entry.text
+      }
       let isAnswer = HL7Answer(entry.text) != nil && entry.text.utf8.count < 24
-      if isCode, !isAnswer, entry.presence.isEmpty, blank.topic.takesAsDiagnosis(system: texts[2]) {
+      if isCode, !isAnswer, entry.presence.isEmpty, blank.topic.takesAsDiagnosis(texts) {
         let system = ["I10": "ICD-10", "SCT": "SNOMED-CT"][texts[2]] ?? texts[2]
         entry.diagnosis = HL7Result.Code(value: texts[0], system: system, meaning: texts[1])
         entry.text = meaning ?? ""

@@ -75,11 +75,15 @@ struct HL7Document {
         result.withdraws = false
         result.codes = []
       }
+      let hasStudy = (1...64).contains(result.accession.utf8.count) || !result.studyUID.isEmpty
       if !result.skipped.isEmpty, !content.contains(where: { $0.name == "OBX" }) {
         result.skipped = "the notification has no text; send the event with content, such as T02"
+        if event == .statusChange, order.status == .final, !completion.isEmpty, hasStudy {
+          result.skipped = ""
+          result.reports = [.init(record: ReportRecord(status: .final, time: result.date))]
+        }
       }
       results.append(result)
-      let hasStudy = !result.accession.isEmpty || !result.studyUID.isEmpty
       if event == .replacement, !parent.isEmpty, hasStudy {
         results.append(withdrawalOfParent(of: result, in: context))
       }
@@ -104,7 +108,7 @@ struct HL7Document {
   }
 
   private static func id(ofDocument number: String) -> String {
-    "document \(number)".printable(limit: 200)
+    (HL7Result.documentPrefix + number).printable(limit: 110)
   }
 
   /// Returns an order with the number, the status and the time of the document.
@@ -121,6 +125,7 @@ struct HL7Document {
     }
     if fields.value(2) == "SP" { order.result.isPathology = true }
     order.isAddendum = event == .addendum && parent.isEmpty
+    if event == .addendum, !parent.isEmpty { order.result.parent = Self.id(ofDocument: parent) }
     order.status = status(ofOrder: order.status)
     order.isCancelled = false
     let changes = [fields.time(8), fields.time(22, component: 14)].compactMap { $0 }

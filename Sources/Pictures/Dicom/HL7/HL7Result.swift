@@ -13,7 +13,8 @@ public struct HL7Result: Sendable, Equatable {
 
   /// One version of a report, or of its addenda.
   public struct Report: Sendable, Equatable {
-    /// The report. It has a status, and lacks both text and documents only if it is withdrawn.
+    /// The report. It has a status. It lacks both text and documents only if it is withdrawn, or if
+    /// it declares the stored draft final.
     public var record: ReportRecord
     public var isAddendum = false
   }
@@ -27,6 +28,8 @@ public struct HL7Result: Sendable, Equatable {
   /// What all versions of the report have in common: the number of the order and its procedure, or
   /// the number of the document.
   public var order = ""
+  /// The ``order`` of the document to which this one is an addendum, or empty.
+  public var parent = ""
   public var codes: [Code] = []
   public var isPathology = false
   /// The time of this version.
@@ -42,6 +45,9 @@ public struct HL7Result: Sendable, Equatable {
   public var skipped = ""
   /// Whether MSH-7 counts for ``time``, because the version states none.
   var hasTimeOfMessage = false
+
+  /// What begins the ``order`` of a document.
+  public static let documentPrefix = "document "
 
   /// The date of the result as YYYYMMDD, with hhmmss if the time is known, or empty.
   public var date: String { time?.text ?? "" }

@@ -27,6 +27,10 @@ struct HL7Topic {
   private(set) var isAddendum = false
   /// OBX-3 as it is written. Nil for notes and for DG1.
   private(set) var identifier: [UInt8]?
+  /// The procedure of the order.
+  private var ordered = (code: "", name: "")
+  /// Whether the name is one such as "Exam type", and not that of the order.
+  private var asksForExamination = false
 
   /// Creates the topic of a note.
   init(role: SectionRole? = nil) { self.role = role }
@@ -50,6 +54,7 @@ struct HL7Topic {
     name = meaning ?? written
     while [":", "?", " "].contains(name.last) { name.removeLast() }
     isCoded = meaning == nil
+    ordered = procedure
     let words = Vocabulary.words(in: name)
     isAddendum =
       suffix == "ADT" || !Self.addenda.isDisjoint(with: words + Vocabulary.words(in: code))
@@ -79,14 +84,21 @@ struct HL7Topic {
   }
 
   /// Whether a code in the value is a diagnosis.
-  func takesAsDiagnosis(system: String) -> Bool {
-    let name = system.uppercased()
-    if Self.procedureSystems.contains(name) || name.hasPrefix("HL7") { return false }
+  ///
+  /// - Parameter value: the code, its meaning and its system.
+  func takesAsDiagnosis(_ value: [String]) -> Bool {
+    let system = value[2].uppercased()
+    if Self.procedureSystems.contains(system) || system.hasPrefix("HL7") { return false }
     if kind == .diagnosis { return true }
-    // Under a name that says nothing, only a classification of diseases does.
-    let isOfDiseases = ["ICD", "I9", "I10", "I11"].contains { name.hasPrefix($0) }
-    let isOpen = [.text, .heading, .procedure].contains(kind) && role?.statesFindings != false
-    return isOpen && isOfDiseases
+    guard [.text, .heading, .procedure].contains(kind), role?.statesFindings != false else {
+      return false
+    }
+    if ["ICD", "I9", "I10", "I11"].contains(where: { system.hasPrefix($0) }) { return true }
+    // Under a name that says nothing, the value may name the examination.
+    let words = Vocabulary.words(in: value[1])
+    let isOrdered =
+      value[0] == ordered.code || !words.isEmpty && words == Vocabulary.words(in: ordered.name)
+    return !asksForExamination && !isOrdered && Self.examinations.isDisjoint(with: words)
   }
 
   private mutating func classify(
@@ -95,8 +107,7 @@ struct HL7Topic {
     let isOrdered = !words.isEmpty && words == Vocabulary.words(in: procedure.name)
     let hasOrderedCode = !code.isEmpty && code == procedure.code.uppercased()
     let isGeneric = words.allSatisfy { Self.generic.contains($0) || $0.utf8.allSatisfy(\.isDigit) }
-    let coded =
-      SectionRole(code: code) ?? Self.codes[code] ?? (isCoded ? Self.bareCodes[code] : nil)
+    let coded = SectionRole(code: code) ?? (isCoded ? Self.bareCodes[code] : nil)
     role = coded ?? (isGeneric || isOrdered ? nil : SectionRole(heading: name))
     if role == nil, Self.techniques.contains(words.joined(separator: " ")) {
       kind = .field
@@ -120,7 +131,10 @@ struct HL7Topic {
     } else if words.allSatisfy({ Self.modifiers.contains($0) || $0 == "FINDING" }) {
       kind = .modifier
     } else {
-      kind = Self.examinations.isDisjoint(with: words) ? .field : .procedure
+      // "Embolism on CT" is a question, and "CT for embolism" an examination.
+      let subject = words.prefix(upTo: words.dropFirst().firstIndex(where: Self.places.contains) ?? words.count)
+      asksForExamination = !Self.examinations.isDisjoint(with: subject)
+      kind = asksForExamination ? .procedure : .field
     }
   }
 
@@ -143,8 +157,6 @@ struct HL7Topic {
     "CNP": .technique, "MED": .technique, "ANT": .technique, "DEV": .technique, "SER": .technique,
     "TCM": .technique, "CMS": .technique, "CMT": .technique,
   ]
-  /// LOINC's comparison, and its communication of results.
-  private static let codes: [String: SectionRole] = ["18834-2": .technique, "73568-8": .technique]
   /// The codes that VistA and others send without their meaning.
   private static let bareCodes: [String: SectionRole] = [
     "H": .history, "HIST": .history, "IND": .history, "I": .impression, "IMPR": .impression,
@@ -156,6 +168,7 @@ struct HL7Topic {
   private static let procedureSystems = list("C4 C5 CPT CPT4 HPC HCPCS OPS CCAM I10P ICD10PCS LN")
   private static let studyNames = list("STUDYINSTANCEUID STUDYUID DICOMSTUDY DICOMSTUDYUID")
   private static let answers = list("ANSWER ANTWORT BEANTWORTUNG RÉPONSE RESPUESTA")
+  private static let places = list("ON IN AT BY IM BEI AU EN SUR")
   private static let addenda = list("ADDENDUM ADDENDA ADENDA NACHTRAG")
   private static let techniques: Set = [
     "MODIFIERS", "CPT MODIFIERS", "TECH COMMENT", "PROCEDURE CODE", "CPT", "CPT CODE", "MODALITY",
@@ -212,7 +225,8 @@ enum HL7Answer {
 
   /// Returns the meaning of a code that came without it.
   static func meaning(of code: String) -> String? {
-    meanings.first { $0.codes.contains(code.uppercased()) }?.text
+    let word = (flags[code.uppercased()] ?? CodedAnswer(code: code.uppercased()))?.rawValue
+    return word.map { $0.prefix(1).uppercased() + $0.dropFirst() }
   }
 
   private static let phrases: [(answer: Self, all: Set<String>)] = [
@@ -238,19 +252,15 @@ enum HL7Answer {
       list(
         """
         POSSIBLE PROBABLE SUSPECTED EQUIVOCAL INDETERMINATE UNKNOWN UNCERTAIN VERDACHT FRAGLICH
-        UNBEKANNT SUSPECTÉ POSIBLE
+        UNLIKELY UNBEKANNT SUSPECTÉ POSIBLE
         """)
     ),
   ]
 
-  /// HL7's table 0136 and its flags, SNOMED CT, and the answers of LOINC.
-  private static let meanings: [(text: String, codes: Set<String>)] = [
-    ("Yes", ["Y", "J", "TRUE", "373066001", "LA33-6"]),
-    ("No", ["N", "FALSE", "373067005", "LA32-8"]),
-    ("Present", ["DET", "52101004", "410515003", "260373001", "LA9633-4"]),
-    ("Absent", ["ND", "ABS", "2667000", "410516002", "260415000", "LA9634-2"]),
-    ("Positive", ["POS", "10828004", "LA6576-8"]),
-    ("Negative", ["NEG", "260385009", "LA6577-6"]),
+  /// HL7's table 0136 and its flags.
+  private static let flags: [String: CodedAnswer] = [
+    "Y": .yes, "J": .yes, "TRUE": .yes, "N": .no, "FALSE": .no, "DET": .present, "ND": .absent,
+    "ABS": .absent, "POS": .positive, "NEG": .negative,
   ]
 
   private static func list(_ text: String) -> Set<String> {

@@ -43,13 +43,17 @@ package struct SentResult: Equatable, Sendable {
       Label(key: Label.source, value: source), Label(key: Label.date, value: result.date),
       Label(key: Label.withdrawn, value: result.withdraws ? "yes" : ""),
     ]
-    return labels.filter { !$0.value.isEmpty }
-      + result.reports.map { label(of: $0, id: "\(source) \(result.order)") }
+    return labels.filter { !$0.value.isEmpty } + result.reports.map { label(of: $0, from: source) }
   }
 
-  private func label(of report: HL7Result.Report, id: String) -> Label {
-    var label = Label(
-      report: report.record, id: report.isAddendum ? ReportEdition.addendumID(of: id) : id)
+  private func label(of report: HL7Result.Report, from source: String) -> Label {
+    var id = "\(source) \(result.order)"
+    if !result.parent.isEmpty {
+      id = ReportEdition.addendumID(of: "\(source) \(result.parent)", ownID: id)
+    } else if report.isAddendum {
+      id = ReportEdition.addendumID(of: id)
+    }
+    var label = Label(report: report.record, id: id)
     label.edition?.date = result.date
     // A day without a time is no instant.
     if let time = result.time, time.hasZone, time.text.utf8.count > 8 {

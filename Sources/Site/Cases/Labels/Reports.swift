@@ -68,13 +68,33 @@ extension Label {
     return value.utf8.contains(other.value.utf8)
   }
 
+  /// Returns a new version with what only the stored ones know: the report that it adds to, and the
+  /// text of the draft that it declares final. Returns nil if that draft is not there.
+  func completed(by stored: [Label]) -> Label? {
+    guard isNamedReport, var own = edition else { return self }
+    let versions = stored.filter { $0.isNamedReport && $0.edition?.ownID == own.ownID }
+    if !own.isAddendum { own.id = versions.first?.edition?.id ?? own.id }
+    var label = self
+    if value.isEmpty, own.status == .final {
+      guard let draft = versions.last(where: \.isDraft), let read = draft.edition,
+        !own.precedes(read)
+      else { return nil }
+      label = draft
+      own.sections = read.sections
+      own.language = read.language
+      own.isPartial = read.isPartial
+    }
+    label.edition = own
+    return label
+  }
+
   /// Whether this version of a report takes the place of another one.
   func supersedes(_ other: Label) -> Bool {
     guard isNamedReport, other.isNamedReport, let own = edition, let former = other.edition else {
       return false
     }
     if own.revokes(former) { return true }
-    guard own.id == former.id else { return false }
+    guard own.ownID == former.ownID else { return own.concludes(former) }
     if former.status == .preliminary {
       return [.final, .corrected].contains(own.status) || !own.precedes(former)
     }
@@ -88,19 +108,45 @@ extension ReportEdition {
   private static let addendumMark = " +addendum"
 
   /// Returns the id that the addenda of a report have.
-  static func addendumID(of report: String) -> String { report + addendumMark }
+  ///
+  /// - Parameter ownID: the id by which later messages name one addendum, if it has one.
+  static func addendumID(of report: String, ownID: String = "") -> String {
+    report + addendumMark + ownID
+  }
 
-  var isAddendum: Bool { id.hasSuffix(Self.addendumMark) }
+  var isAddendum: Bool { id.contains(Self.addendumMark) }
 
   /// The id of the report itself, also for an addendum.
-  var reportID: String { isAddendum ? String(id.dropLast(Self.addendumMark.count)) : id }
+  var reportID: String {
+    id.firstRange(of: Self.addendumMark).map { String(id[..<$0.lowerBound]) } ?? id
+  }
+
+  /// What all versions have in common, even if some do not name the report that they add to.
+  var ownID: String {
+    guard let mark = id.firstRange(of: Self.addendumMark), mark.upperBound < id.endIndex else {
+      return id
+    }
+    return String(id[mark.upperBound...])
+  }
+
+  private var isDocument: Bool {
+    id.drop { $0 != " " }.hasPrefix(" " + HL7Result.documentPrefix)
+  }
+
+  /// Whether this is the signed document (MDM) for a draft that came as a result (ORU), or the
+  /// reverse. The two have no number in common, so their study and their source must do.
+  fileprivate func concludes(_ draft: ReportEdition) -> Bool {
+    [.final, .corrected].contains(status) && draft.status == .preliminary && !precedes(draft)
+      && isDocument != draft.isDocument && !isAddendum && !draft.isAddendum
+      && id.prefix(while: { $0 != " " }) == draft.id.prefix(while: { $0 != " " })
+  }
 
   func adds(to report: ReportEdition) -> Bool { isAddendum && reportID == report.id }
 
   /// Whether this version corrects or withdraws another one. A withdrawal takes the addenda too.
   func revokes(_ other: ReportEdition) -> Bool {
     [.corrected, .withdrawn].contains(status) && !precedes(other)
-      && (id == other.id || status == .withdrawn && other.adds(to: self))
+      && (ownID == other.ownID || status == .withdrawn && other.adds(to: self))
   }
 
   /// Orders versions by their dates, then by their status, then by the times of their messages.
@@ -174,7 +220,8 @@ extension [Label] {
       reports.removeAll { $0.edition == nil || !isStated && $0.isNamedReport && !$0.value.isEmpty }
       reports += [Label]().replacingValues(by: unnamed)
     }
-    for new in changes where new.isNamedReport {
+    for sent in changes where sent.isNamedReport {
+      guard let new = sent.completed(by: reports) else { continue }
       if reports.contains(where: { $0.isSameVersion(as: new) || $0.hasSeen(new) }) { continue }
       let reread = reports.formerReading(of: new)
       let isOlder = reports.contains { $0 != reread && $0.isLater(than: new) }

@@ -49,14 +49,14 @@ extension ReportEdition {
   }
 
   fileprivate func hasSeen(_ other: ReportEdition) -> Bool {
-    !other.mark.isEmpty && (id == other.id || other.adds(to: self) && status == .withdrawn)
+    !other.mark.isEmpty && (ownID == other.ownID || other.adds(to: self) && status == .withdrawn)
       && (mark == other.mark || earlierMarks.contains(other.mark))
   }
 
   /// Whether another version of the same report is clearly older than this one.
   package func outdates(_ other: ReportEdition) -> Bool {
     if hasSeen(other) { return true }
-    guard id == other.id else { return false }
+    guard ownID == other.ownID else { return false }
     if other.status == .preliminary { return status != .preliminary || other.precedes(self) }
     return revokes(other) && other.precedes(self)
   }

@@ -109,7 +109,7 @@ extension [Label] {
   /// (docs/formats/labels.md#statements). A version of a report replaces only its own report. The
   /// other changes apply in any case.
   public func changed(by changes: [Label]) -> [Label] {
-    let changes = changes.map { $0.at(.unspecified) }.filter {
+    let changes = changes.map { ($0.completed(by: self) ?? $0).at(.unspecified) }.filter {
       $0.key != Label.withdrawn || $0.value.isEmpty || Statement.isYes($0.value) != false
     }
     let plain = changes.withoutStatement.filter { !$0.isReport }

@@ -56,6 +56,10 @@ package struct HandedReports: Sendable {
         if given.contains(where: { $0.isTextOfFile && ($0.isDraft || $0.awaitsReading) }) {
           handed.leftOutFiles.insert(file.fileID)
         }
+        if !given.contains(where: \.isTextOfFile), try await isUnreadDraft(file, at: site) {
+          handed.leftOutFiles.insert(file.fileID)
+          handed.hasDraft = true
+        }
         labels += given.filter { !labels.contains($0) }
       } catch let error as RPCError where error.concernsOneFile && at >= documents.count {
         failure = error
@@ -64,6 +68,22 @@ package struct HandedReports: Sendable {
     if let failure, !areExplained() { throw failure }
     handed.choose(among: labels, joined: joined)
     return handed
+  }
+
+  /// Whether a file is a PDF whose flags call it a draft. Formats 1 and 2 have given a scanned one
+  /// no label.
+  private static func isUnreadDraft(_ file: FileEntry, at site: Site) async throws -> Bool {
+    guard DicomUID.isPDF(file.metadata?.dicom?.classUid ?? ""),
+      file.metadata?.fileBytes ?? 0 <= ReportRecord.maximumDocumentBytes
+    else { return false }
+    var bytes: [UInt8] = []
+    do {
+      _ = try await site.download(GetFileRequest(fileID: file.fileID)) { bytes += $1 }
+    } catch let error as RPCError where error.concernsOneFile {
+      // The recipient cannot get this file either.
+      return false
+    }
+    return (try? DicomObject(bytes))?.reportStatus == .preliminary
   }
 
   private static func mayBeReport(_ file: FileEntry) -> Bool {
@@ -77,7 +97,7 @@ package struct HandedReports: Sendable {
     let own = labels.filter {
       $0.level != .patient && !($0.isTextOfFile && replaced.contains($0.edition?.id ?? ""))
     }
-    hasDraft = own.contains(where: \.isDraft)
+    hasDraft = hasDraft || own.contains(where: \.isDraft)
     hasUnread = own.contains(where: \.awaitsReading)
     for label in own where !label.isDraft && !label.awaitsReading {
       let texts = joined.filter { label.stands(for: $0) }.values(of: Label.report)
