@@ -87,7 +87,9 @@ import Words
     let content = DicomTag(0x0040, 0xA730, .sq)
     func item(_ relationship: String, _ name: [String], _ value: [String]) -> DataSet {
       var item = DataSet([DicomTag(0x0040, 0xA010, .cs): relationship])
-      for (tag, code) in [(DicomTag(0x0040, 0xA043, .sq), name), (DicomTag(0x0040, 0xA168, .sq), value)] {
+      for (tag, code) in [
+        (DicomTag(0x0040, 0xA043, .sq), name), (DicomTag(0x0040, 0xA168, .sq), value),
+      ] {
         let coded = DataSet([
           DicomTag(0x0008, 0x0100, .sh): code[0], DicomTag(0x0008, 0x0104, .lo): code[1],
         ])

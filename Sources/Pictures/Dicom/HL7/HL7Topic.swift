@@ -132,7 +132,8 @@ struct HL7Topic {
       kind = .modifier
     } else {
       // "Embolism on CT" is a question, and "CT for embolism" an examination.
-      let subject = words.prefix(upTo: words.dropFirst().firstIndex(where: Self.places.contains) ?? words.count)
+      let subject = words.prefix(
+        upTo: words.dropFirst().firstIndex(where: Self.places.contains) ?? words.count)
       asksForExamination = !Self.examinations.isDisjoint(with: subject)
       kind = asksForExamination ? .procedure : .field
     }
