@@ -66,7 +66,10 @@ extension ChangeAccount {
   /// Returns the number of today's changes at which the alarm is raised.
   package func bound(of kind: CountedChange) -> UInt64 {
     let allowance = min(kind.firstAllowance, usual.map { Self.backlogDays * $0[kind] } ?? .max)
-    return Self.floor + max(allowance, creditedRoutine * kind.percentOfRoutine / 100)
+    // A day's changes may come before its routine work.
+    let expected = usual?.routine ?? days.map(\.routine).max() ?? 0
+    let routine = max(creditedRoutine, expected)
+    return Self.floor + max(allowance, routine * kind.percentOfRoutine / 100)
   }
 
   /// Returns the number of today's changes that count against the bound and the daily limit.
@@ -98,14 +101,16 @@ extension ChangeAccount {
   }
 
   private mutating func closeDay() {
-    guard let today, !isExcessive else {
-      self = ChangeAccount(sender: sender)
+    guard let today else { return }
+    let routine = min(today.routine, Self.firstRoutine)
+    if isExcessive {
+      self = ChangeAccount(sender: sender, days: [ChangeTally(routine: routine)])
       return
     }
     days.append(
       ChangeTally(
-        routine: min(today.routine, Self.firstRoutine), reports: count(of: .reports),
-        merges: today.merges, renames: today.renames))
+        routine: routine, reports: count(of: .reports), merges: today.merges,
+        renames: today.renames))
     self.today = nil
     guard days.count >= Self.period else { return }
     // The upper quartile is a working day: neither a holiday, nor a backlog or an import.

@@ -102,6 +102,15 @@ import Testing
     #expect(CountedChange.allCases.map(account.bound(of:)) == [1025, 325, 1025])
   }
 
+  @Test(arguments: [1, 60]) func aDayMayBeginWithItsCorrections(days: Int) {
+    var account = hospital(5000, seed: 1, afterDays: days).account
+    let morning = ChangeTally(reports: 150, merges: 110)
+    let first = account.add(morning, on: 20_060)
+    let theft = account.add(ChangeTally(routine: 5000, reports: 2000), on: 20_060)
+    let next = account.add(morning, on: 20_061)
+    #expect([first, theft, next] == [[], [.reports], []])
+  }
+
   @Test func anImportMayCorrectItsOwnReportsButNoOlderOnes() {
     var account = hospital(40, seed: 1, afterDays: 60).account
     let own = account.add(

@@ -120,7 +120,7 @@ final class ChangeAlarms: Sendable {
   ) async {
     let author = command.person
     let counted = count(rows, of: draft, kind, by: author)
-    if counted.tally == ChangeTally() { return }
+    if counted.tally == ChangeTally(), counted.marks.isEmpty { return }
     remember(counted.tally, marks: counted.marks, of: author)
     guard withToday({ $0.saving.insert(author).inserted }) else { return }
     var conflicts = 0
@@ -155,7 +155,7 @@ final class ChangeAlarms: Sendable {
     }
   }
 
-  private func count(_ rows: [PlainRow], of draft: Draft, _ kind: DraftKind, by author: String)
+  func count(_ rows: [PlainRow], of draft: Draft, _ kind: DraftKind, by author: String)
     -> DraftTally
   {
     DraftTally(of: rows, in: draft, rows.isEmpty ? .job : kind, by: author) { mark in

@@ -7,7 +7,7 @@ import RPC
 /// Which changes of a draft belong to a hospital's routine. A ``DraftTally`` counts those, and the
 /// stricter `ChangeEffects` count all others.
 enum DraftKind {
-  /// The work of a job, which follows from changes that were counted.
+  /// The work of a job, or the take-back of an import. It follows from counted changes.
   case job
   /// A decision or an announcement about patients, or a correction from a PACS.
   case patients
@@ -20,7 +20,7 @@ enum DraftKind {
       row.content.labels.filter { $0.edition != nil && !$0.isTextOfFile }
     }
     let isFromGateway = draft.context.isFromGateway
-    if draft.context.caller == nil || action == .derive || action == .rewrap {
+    if draft.context.caller == nil || draft.isTakeBack || action == .derive || action == .rewrap {
       self = .job
     } else if action == .identify || isFromGateway && !draft.passages.carried.isEmpty {
       self = .patients

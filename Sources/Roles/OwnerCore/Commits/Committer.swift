@@ -163,7 +163,11 @@ package struct Committer: Sendable {
     send: (RowCommit) async throws -> CommitReply
   ) async throws -> CommitReply {
     try draft.checkDamagedObjects()
-    let effects = ChangeEffects(of: rows, in: draft, kind, storing: record)
+    var effects = ChangeEffects(of: rows, in: draft, kind, storing: record)
+    if kind == .patients, record != nil {
+      let spared = owner.alarms.count(rows, of: draft, kind, by: command.person).sparedFiles
+      effects.removedFiles -= min(effects.removedFiles, spared)
+    }
     let caller = draft.naming.token(ofMemberBehind: command.person)
     let budget = owner.limits.removalsPerDay
     let summary = CommitSummary(rows, storing: record, in: draft)

@@ -9,9 +9,12 @@ import SiteRules
 /// What a draft does to reports and patients. Its rows are compared with their stored versions.
 struct DraftTally {
   private(set) var tally = ChangeTally()
-  /// Hashes of the labels that the caller adds, and of the patients whom it changes. Later drafts
-  /// of the same day look them up.
+  /// Hashes of the labels that the caller adds, of the patients whom it changes, and of its
+  /// corrections. Later drafts of the same day look them up.
   private(set) var marks: [Int] = []
+  /// The replaced files that the daily limit does not count. A PACS corrects the patient or the
+  /// order of a study in all its files, and that counts as one.
+  private(set) var sparedFiles: UInt64 = 0
   private let draft: Draft
   private let author: String
 
@@ -32,7 +35,9 @@ struct DraftTally {
       let merged = draft.patients.rewritten.count { Self.isMerged(draft[.patient($0)]) }
       tally.merges = UInt64(merged)
       tally.renames = UInt64(draft.patients.rewritten.count - merged)
-    case .patients: countPassages(isMarked)
+    case .patients:
+      countPassages(isMarked)
+      countCorrections(isMarked)
     case .other:
       let stores = rows.contains { $0.name.kind == .object && $0.version == 1 }
       if stores, draft.context.isFromGateway { tally.routine = 1 }
@@ -86,6 +91,29 @@ struct DraftTally {
     tally.merges = UInt64(merges.count)
     tally.renames = UInt64(renames.count)
     marks = merges + renames
+  }
+
+  private mutating func countCorrections(_ isMarked: (Int) -> Bool) {
+    func values(of file: FileMetadata) -> [String] {
+      let own = file.dicom ?? DicomAttributes()
+      return [
+        own.patientID, own.patientName, own.birthDate, own.sex, own.accession, own.studyDate,
+        own.studyDescription, own.studyID, own.referringPhysician,
+      ]
+    }
+    var files: [Int: UInt64] = [:]
+    for (id, successor) in draft.passages.arriving {
+      let new = values(of: successor.described)
+      guard let old = draft.found.copies(id).first(where: draft.wasVisible)?.object,
+        values(of: old.common) != new
+      else { continue }
+      let correction = mark(old.lineage.study.bytes, Array(new.joined(separator: "\\").utf8))
+      files[correction, default: 0] += 1
+    }
+    for (correction, count) in files {
+      sparedFiles += count - (isMarked(correction) ? 0 : 1)
+      marks.append(correction)
+    }
   }
 
   private static func isMerged(_ patient: PlainRow) -> Bool {
