@@ -67,7 +67,11 @@ struct PatientActs {
       let merge = PatientMerge(register: register, studiesAtOnce: PatientRegister.studiesAtOnce)
       let sources = try Set(named.map(patient)).subtracting([into]).sorted()
       outcome.counts = counts(of: sources.flatMap(register.objects))
-      for source in sources { try await merge.merge(source, into: into) }
+      for source in sources {
+        let announced = register.announcedValues(merging: source, into)
+        try await merge.merge(source, into: into)
+        if let announced { try await register.announce(announced, of: into) }
+      }
       ids = [into]
     } else if act == .confirm {
       ids = try confirm(named.map(patient))

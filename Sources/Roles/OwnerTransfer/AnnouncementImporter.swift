@@ -34,10 +34,7 @@ struct AnnouncementImporter: AttachmentImporter {
       )
     case (.announcementTimes(let times)?, 1):
       try await register.loadAnnouncementLogs(of: ids)
-      register.editAnnouncementLog(of: ids[0]) { log in
-        log.valuesAtMilliseconds = max(log.valuesAtMilliseconds, times.valuesAtMilliseconds)
-        log.numberAtMilliseconds = max(log.numberAtMilliseconds, times.numberAtMilliseconds)
-      }
+      register.editAnnouncementLog(of: ids[0]) { $0.add(times) }
     case (.waitingMerge(var waiting)?, 0):
       waiting.announcement = try (waiting.announcement ?? PatientAnnouncement())
         .checked(at: Runtime.clock.wallTime())

@@ -10,6 +10,7 @@ import SiteMessages
 extension PatientAnnouncement {
   private static let maximumNumbers = 16
   private static let valueBytes = 256
+  fileprivate static let markBytes = 8
   /// How far a sender's time may be ahead. It covers a local time without a zone.
   private static let clockLead = Duration.days(2)
 
@@ -52,6 +53,9 @@ extension PatientAnnouncement {
     numbers.map { PatientNumber(id: PatientTraits.id(from: $0.id), issuer: $0.issuer) }
       .filter { !$0.id.isEmpty }
   }
+
+  /// The digest by which a repeated announcement is recognised, also in another cluster.
+  package var mark: [UInt8] { Array(sha256(digest).prefix(Self.markBytes)) }
 
   /// All Patient IDs that the announcement names.
   package var patientIDs: [String] { (numbers + formerNumbers).map(\.id) }
@@ -113,6 +117,11 @@ extension PatientTraits {
       || hasRealName && other.hasRealName && name.hasOtherGivenName(than: other.name)
   }
 
+  /// Whether both state the same real name, or the same birth date.
+  package func identifies(_ other: Self) -> Bool {
+    hasBirthDate(of: other) || hasRealName && hasName(of: other)
+  }
+
   /// Whether both state the same name, or the same birth date.
   package func resembles(_ other: Self) -> Bool { hasName(of: other) || hasBirthDate(of: other) }
 }
@@ -168,6 +177,17 @@ extension PatientRecord {
     !hasRival && announcedAlias(admitting: PatientTraits(stated)) != nil
   }
 
+  /// Whether the stated Patient ID has ended by an announcement, and neither the name nor the birth
+  /// date shows that the files are this person's. The next emergency may have got that id.
+  package func hasOnlyEndedID(of stated: PatientAlias) -> Bool {
+    let traits = PatientTraits(stated)
+    let own = confirmed
+    guard let present = own.first.map({ PatientTraits($0) }), present.id != traits.id,
+      own.contains(where: { $0.isAnnounced && traits.hasID(of: PatientTraits($0)) })
+    else { return false }
+    return !self.traits.contains { $0.id == present.id && $0.identifies(traits) }
+  }
+
   /// Notes that the hospital's system has said that this Patient ID is, or was, the patient's.
   package mutating func markAnnounced(_ id: String) {
     for at in aliases.indices where !aliases[at].isUnconfirmed {
@@ -209,6 +229,13 @@ extension PatientRecord {
   }
 }
 
+extension CalendarDay {
+  /// Whether this Study Date is later than the day of an announcement in UTC.
+  package func isAfter(announcementAt milliseconds: UInt64) -> Bool {
+    number > Int(milliseconds / Duration.days(1).wholeMilliseconds)
+  }
+}
+
 extension PatientAlias {
   /// Creates an alias that has only an id.
   package init(_ number: PatientNumber) { self.init(issuer: number.issuer, id: number.id) }
@@ -225,19 +252,35 @@ extension AnnouncementLog: TypedValue {
   /// The most digests in each list.
   private static let digestsKept = 128
 
-  package func has(_ digest: [UInt8]) -> Bool { latest.contains(digest) || others.contains(digest) }
+  package func has(_ announcement: PatientAnnouncement) -> Bool {
+    (latest + others).contains(announcement.mark)
+  }
 
   /// Notes an announcement. An outdated update is recognised by its time, and needs no note.
-  package mutating func note(_ announcement: PatientAnnouncement, as digest: [UInt8]) {
+  package mutating func note(_ announcement: PatientAnnouncement) {
     let time = announcement.happenedAtMilliseconds
-    if time > valuesAtMilliseconds {
-      valuesAtMilliseconds = time
+    let isDatedUpdate = announcement.kind == .update && time > 0
+    add(
+      AnnouncementLog(
+        valuesAtMilliseconds: time, numberAtMilliseconds: announcement.kind == .merge ? time : 0,
+        latest: isDatedUpdate ? [announcement.mark] : [],
+        others: isDatedUpdate ? [] : [announcement.mark]))
+  }
+
+  /// Adds the times and digests of another log.
+  package mutating func add(_ other: AnnouncementLog) {
+    func joined(_ own: [[UInt8]], _ new: [[UInt8]]) -> [[UInt8]] {
+      let added = new.suffix(Self.digestsKept).filter {
+        $0.count == PatientAnnouncement.markBytes && !own.contains($0)
+      }
+      return (own + added).suffix(Self.digestsKept)
+    }
+    if other.valuesAtMilliseconds > valuesAtMilliseconds {
+      valuesAtMilliseconds = other.valuesAtMilliseconds
       latest = []
     }
-    if announcement.kind != .update || time == 0 {
-      others = (others + [digest]).suffix(Self.digestsKept)
-    } else if time == valuesAtMilliseconds {
-      latest = (latest + [digest]).suffix(Self.digestsKept)
-    }
+    if other.valuesAtMilliseconds == valuesAtMilliseconds { latest = joined(latest, other.latest) }
+    others = joined(others, other.others)
+    numberAtMilliseconds = max(numberAtMilliseconds, other.numberAtMilliseconds)
   }
 }

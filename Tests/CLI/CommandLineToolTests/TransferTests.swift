@@ -209,6 +209,21 @@ import Testing
     #expect(try await new.patient(present.studyID).record?.patientIDs == ["NEW", "OLD"])
   }
 
+  @Test func announcedValuesAndDoubtedMergesMove() async throws {
+    let anna = try await store(1, .anna).reply
+    try await store(2, .bernd)
+    let rename = PatientAnnouncement(kind: .update, numbers: [.init(id: "100")], name: "Dorn^Anna")
+    let merge = PatientAnnouncement(
+      kind: .merge, numbers: [.init(id: "100")], formerNumbers: [.init(id: "200")])
+    let request = AnnouncementRequest(announcements: [rename, merge])
+    _ = try await old.ask(ImageOwnerMethods.announcePatients, request)
+    try await take(export(old, to: "old"))
+    #expect(try await new.patient(anna.studyID).record?.aliases.first?.name == "Dorn^Anna")
+    #expect(try await new.doubts(of: anna.studyID) == [.announcedConflict])
+    let replay = try await new.ask(ImageOwnerMethods.announcePatients, request)
+    #expect(replay.outcomes.map(\.result) == [.unchanged, .unchanged])
+  }
+
   @Test func aFormerPatientsObjectionStaysWithTheCorrectedStudy() async throws {
     try await store(1, .anna)
     try await old.withhold("100")

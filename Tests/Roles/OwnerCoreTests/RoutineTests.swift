@@ -121,15 +121,20 @@ import Testing
     #expect(!alarms.contains { $0.isLoss })
   }
 
-  @Test mutating func aShortenedNameCountsButAFullerOneDoesNot() async throws {
+  @Test mutating func otherNamesAndIDsCountButAMiddleNameDoesNot() async throws {
     fixture = try OwnerFixture { $0.removalsPerDay = 0 }
     try await fixture.store(all: files(1...1))
-    var update = PatientAnnouncement(kind: .update, numbers: [.init(id: "P1")], name: "Albers^A")
+    func update(_ name: String) -> PatientAnnouncement {
+      PatientAnnouncement(kind: .update, numbers: [.init(id: "P1")], name: name)
+    }
+    let merge = PatientAnnouncement(
+      kind: .merge, numbers: [.init(id: "P1")], formerNumbers: [.init(id: "P9")])
     let test = self
-    let refusal = await refusalOf { try await test.announce(update, as: "adt") }
-    #expect(refusal?.reason == .tooManyRemovals)
-    update.name = "Albers^Anna^Maria"
-    try await announce(update, as: "adt")
+    for change in [update("Albers^A"), update("Albers-Forged^Anna"), merge] {
+      let refusal = await refusalOf { try await test.announce(change, as: "adt") }
+      #expect(refusal?.reason == .tooManyRemovals)
+    }
+    try await announce(update("Albers^Anna^Maria"), as: "adt")
   }
 
   @Test mutating func aSpentLimitRefusesCorrectionsButNoNewReport() async throws {
@@ -150,6 +155,21 @@ import Testing
     let replies = try await gateway.store(all: files(1...30, name: "Meier^Anna"))
     #expect(replies.allSatisfy { $0.removedIDs.count == 1 })
     #expect(alarms.isEmpty)
+  }
+
+  @Test mutating func theCorrectionOfAStudySpendsOneFileOfTheLimit() async throws {
+    fixture = try OwnerFixture { $0.removalsPerDay = 1 }
+    let gateway = try fixture.called(by: .gateway, "pacs-1")
+    func study(_ name: String) -> [[UInt8]] {
+      (1...4).map { slice($0, shade: $0, [.patientName: name]).file() }
+    }
+    try await gateway.store(all: study("Albers^Anna"))
+    for part in [study("Meier^Anna").prefix(2), study("Meier^Anna").suffix(2)] {
+      let replies = try await gateway.store(all: Array(part))
+      #expect(replies.allSatisfy { $0.removedIDs.count == 1 })
+    }
+    #expect(alarms.isEmpty)
+    #expect(await gateway.refusal(study("Dorn^Anna")[0])?.reason == .tooManyRemovals)
   }
 
   @Test func aProgramMayRenewItsOwnLabelsButNotThoseOfOthers() async throws {

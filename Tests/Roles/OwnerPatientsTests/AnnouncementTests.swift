@@ -148,6 +148,38 @@ import Testing
     #expect(try await fixture.doubtful() == [])
   }
 
+  @Test func theNextEmergencyWithTheSameIDIsADoubt() async throws {
+    try await fixture.study(1, of: emergency)
+    let known = try await fixture.study(2, of: .bernd)
+    try await fixture.announce(.merge("ER-0815", into: .bernd))
+    let sameDay = try await fixture.study(3, of: emergency.with([.studyDate: "20231114"]))
+    let named = try await fixture.study(
+      4, of: .bernd.with([.patientID: "ER-0815", .studyDate: "20231201"]))
+    #expect(sameDay.patientID == known.patientID && named.patientID == known.patientID)
+    let next = emergency.with([.studyDate: "20231115"])
+    let others = [try await fixture.study(5, of: next), try await fixture.study(6, of: next)]
+    #expect(others[0].patientID != known.patientID && others[1].patientID == others[0].patientID)
+    #expect(try await fixture.doubtful() == [known.patientID, others[0].patientID])
+  }
+
+  @Test func anAnnouncedNameStaysWhenAStudyThatStatesItLeaves() async throws {
+    let study = try await fixture.study(1, of: .anna)
+    try await fixture.announce(.update(married))
+    let misfiled = try await fixture.study(2, of: married)
+    let other = try await fixture.study(3, of: .bernd)
+    try await fixture.decide(.move, [misfiled.studyID], into: other.patientID)
+    #expect(try await fixture.names(of: study) == ["100 Conrad^Anna", "100 Albers^Anna"])
+  }
+
+  @Test func aHoldOutlastsAMerge() async throws {
+    let held = try await fixture.study(1, of: emergency)
+    try await fixture.study(2, of: .bernd)
+    _ = try await fixture.hold(.patient("ER-0815"))
+    #expect(try await fixture.announce(.merge("ER-0815", into: .bernd)).results == [.applied])
+    _ = try? await fixture.remove(held.studyID)
+    #expect(try await fixture.listed().count == 2)
+  }
+
   @Test func aNewIDFindsThePersonAndTakesTheObjectionAlong() async throws {
     let study = try await fixture.study(1, of: .anna)
     try await fixture.withhold("100")
@@ -214,6 +246,17 @@ import Testing
     #expect(try await fixture.doubts(of: own[0]) == [.announcedReversal])
     try await fixture.decide(.merge, [own[0]], into: own[1])
     #expect(try await fixture.doubtful() == [])
+  }
+
+  @Test(arguments: [0, 1]) func anAcceptedMergeGivesTheLatestAnnouncedValues(left: Int) async throws
+  {
+    let mistyped = Person.anna.with([.patientID: "101", .birthDate: "19580715"])
+    let studies = [try await fixture.study(1, of: mistyped), try await fixture.study(2, of: .anna)]
+    #expect(try await fixture.announce(.merge("101", into: married)).results == [.doubted])
+    try await fixture.announce(.update([.patientID: "100", .birthDate: "19580716"], at: 2))
+    try await fixture.decide(.merge, [studies[1 - left].patientID], into: studies[left].patientID)
+    let present = try await fixture.patient(studies[0].studyID).record?.aliases.first
+    #expect([present?.id, present?.name, present?.birthDate] == ["100", "Conrad^Anna", "19580716"])
   }
 
   @Test func aChangeToAnIDInUseIsADoubt() async throws {

@@ -59,6 +59,30 @@ import Testing
     #expect(try await fixture.names(of: study).first == "200 Conrad^Bernd")
   }
 
+  @Test func theUndoOfALaterNameKeepsTheWaitingMerge() async throws {
+    try await fixture.announce(.merge("ER-0815", into: .bernd))
+    let renamed = Person.bernd.with([.patientName: "Conrad^Bernd"])
+    try await fixture.undo(fixture.announce(.update(renamed, at: 2)).command)
+    let study = try await fixture.study(1, of: emergency)
+    #expect(try await fixture.names(of: study).first == "200 Brandt^Bernd")
+  }
+
+  @Test func aResendDoesNotBringAnUndoneMergeBack() async throws {
+    let merge = PatientAnnouncement.merge("ER-0815", into: .bernd)
+    try await fixture.undo(fixture.announce(merge).command)
+    #expect(try await fixture.announce(merge).results == [.unchanged])
+    let study = try await fixture.study(1, of: emergency)
+    #expect(try await fixture.announce(merge).results == [.unchanged])
+    #expect(try await fixture.names(of: study) == ["ER-0815 Unknown^Man"])
+  }
+
+  @Test func aWaitingMergeDoesNotTakeTheNextEmergency() async throws {
+    try await fixture.announce(.merge("ER-0815", into: .bernd))
+    let study = try await fixture.study(1, of: emergency.with([.studyDate: "20231201"]))
+    #expect(try await fixture.names(of: study) == ["ER-0815 Unknown^Man"])
+    #expect(try await fixture.doubtful() == [study.patientID])
+  }
+
   @Test func anObjectionFollowsBeforeAnyPictureExists() async throws {
     try await fixture.withhold("ER-0815")
     try await fixture.announce(.merge("ER-0815", into: .bernd))
@@ -85,7 +109,8 @@ import Testing
   @Test func anImportKeepsValuesTimesAndWaitingMerges() async throws {
     try await fixture.study(1, of: .anna)
     let married = Person.anna.with([.patientName: "Conrad^Anna"])
-    try await fixture.announce(.update(married, at: 5), .merge("ER-0815", into: .bernd))
+    try await fixture.announce(
+      .update(.anna, at: 5), .update(married, at: 5), .merge("ER-0815", into: .bernd))
     let record = try #require(await fixture.listed().first?.patient)
     let file = sha256(slice(1, Person.anna.with([.studyUID: "1.8.1", .accession: "A1"])).file())
     var items = try await fixture.called(by: [.uploader, .admin], "ada").client
@@ -98,7 +123,8 @@ import Testing
     let reply = try await other.called(by: [.uploader, .admin], "ada")
       .ask(ImageOwnerMethods.importAttachments, CarriedImport(items: items))
     #expect(reply.outcomes.allSatisfy { $0.failure == nil })
-    #expect(try await other.announce(.update(.anna, at: 4)).results == [.unchanged])
+    let replay = try await other.announce(.update(.anna, at: 4), .update(.anna, at: 5))
+    #expect(replay.results == [.unchanged, .unchanged])
     #expect(try await other.names(of: study) == ["100 Conrad^Anna", "100 Albers^Anna"])
     let late = try await other.study(2, of: emergency)
     #expect(try await other.names(of: late).first == "200 Brandt^Bernd")

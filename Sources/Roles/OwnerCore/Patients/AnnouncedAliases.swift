@@ -54,6 +54,34 @@ extension PatientRegister {
     try await PatientObjections(self).extend(around: other)
   }
 
+  /// Returns the values of the announced merge of two patients that is in doubt, if there is one.
+  package func announcedValues(merging one: PatientID, _ other: PatientID) -> PatientAlias? {
+    let values = [(one, other), (other, one)].compactMap { own, theirs in
+      self[own]?.doubts.first { $0.otherPatient == theirs.bytes }?.announced
+    }
+    guard let announced = values.first,
+      let survivor = [one, other].compactMap({ self[$0] })
+        .first(where: { $0.patientIDs.contains(announced.id) })
+    else { return nil }
+    // The survivor may have got another id since.
+    return survivor.patientIDs.first == announced.id ? announced : survivor.confirmed.first
+  }
+
+  /// Lets the doubted merges into a Patient ID follow a later announcement about it.
+  package func amendProposedMerges(
+    of id: PatientID, into number: String, by announcement: PatientAnnouncement
+  ) async throws {
+    for doubt in self[id]?.doubts ?? [] {
+      guard let old = doubt.announced, old.id == number, let other = PatientID(doubt.otherPatient),
+        case let new = announcement.applied(to: old), new != old
+      else { continue }
+      try await load([other])
+      edit(id) { $0.doubt(other, because: doubt.reason, announced: new) }
+      guard self[other]?.doubtedPatients.contains(id) == true else { continue }
+      edit(other) { $0.doubt(id, because: doubt.reason, announced: new) }
+    }
+  }
+
   /// Lets an announced change of one patient wait for staff, and extends objections to its ids.
   package func propose(_ change: DoubtedChange, for id: PatientID) async throws {
     edit(id) { $0.doubtedChange = change }
@@ -88,6 +116,19 @@ extension PatientRegister {
     draft.depend(on: .patient(id))
   }
 
+  /// Whether a person has taken the announcement back while it waited. The draft must have loaded
+  /// its row.
+  package func isDismissed(_ announcement: PatientAnnouncement) -> Bool {
+    draft[.dismissal(of: announcement, naming)].typedValue != nil
+  }
+
+  /// Keeps a resend from bringing back waiting announcements that a person has ended.
+  package func dismiss(_ announcements: [PatientAnnouncement]) async throws {
+    let names = announcements.map { RowName.dismissal(of: $0, naming) }
+    try await draft.load([], .samples, typed: names.map(\.id))
+    for name in names { draft[name].set(AnnouncementLog(others: [name.id]), parent: nil) }
+  }
+
   /// Restores the logs that an import has changed, so that its messages apply when they come again.
   package func forgetAnnouncements(ofImport importID: [UInt8]) async throws {
     let token = naming.token(.waiting, importID.hex)
@@ -112,6 +153,13 @@ extension RowName {
   package static func announcements(_ id: PatientID) -> RowName {
     AnnouncementLog.rowType.name(for: id.bytes)
   }
+
+  /// The row of a dismissed announcement. It has no parent, and only a keyed digest.
+  package static func dismissal(of announcement: PatientAnnouncement, _ naming: SiteNaming)
+    -> RowName
+  {
+    AnnouncementLog.rowType.name(for: naming.token(.waiting, announcement.digest.hex))
+  }
 }
 
 extension WaitingEntry {
@@ -122,6 +170,19 @@ extension WaitingEntry {
     }
     self.init(
       merge: waiting.encoded(), people: announcement.numbers.map(announcement.stated) + former)
+  }
+}
+
+extension PatientRegister {
+  /// Gives a waiting merge other values. An undo restores the former ones.
+  package func amend(_ message: WaitingMessage, to merge: WaitingAnnouncement) {
+    let row = draft[message.rows[0]]
+    guard var part = row.value(WaitingPart.self) else { return }
+    // A merge fits into one part.
+    let entry = WaitingEntry(merge)
+    part.change = entry.content
+    part.people = entry.people
+    draft[row.name].set(part, parent: nil, tokens: row.facts.tokens)
   }
 }
 

@@ -30,6 +30,12 @@ extension PatientRegister {
         record.add(alias)
       }
     }
+    // The hospital has said this of the Patient ID, whichever studies state it too.
+    if let present = self[id]?.confirmed.first, present.isAnnounced,
+      self[id]?.hasSeveralPeople == false, stated.patientIDs.contains(present.id)
+    {
+      record.add(present, isPresent: true)
+    }
     // A record of very many people has had no room for all their aliases.
     if self[id]?.hasSeveralPeople == true { for alias in stated.confirmed { record.add(alias) } }
     if kept.isEmpty { record.aliases = [] }

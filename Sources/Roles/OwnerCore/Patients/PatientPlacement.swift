@@ -13,6 +13,7 @@ struct PatientPlacement {
   private let register: PatientRegister
   private let stated: PatientAlias
   private let otherIDs: [PatientAlias]
+  private var studyDay: CalendarDay?
   private var draft: Draft { register.draft }
 
   /// The most studies that an upload reads or moves with its own commit.
@@ -29,6 +30,7 @@ struct PatientPlacement {
     let alias = PatientAlias(
       id: metadata.patient.id, issuer: isOwnID ? ids.issuer : "", of: metadata.dicom)
     self.init(of: alias, otherIDs: ids.others, in: draft)
+    studyDay = CalendarDay(metadata.dicom?.studyDate)
     draft.patients.readStudies = Self.studiesAtOnce
   }
 
@@ -75,8 +77,23 @@ struct PatientPlacement {
     }
     var candidates: [PatientID: PatientRecord] = [:]
     for id in ids where draft.surveys[id.bytes]?.erased != true { candidates[id] = register[id] }
+    for id in try await formerHolders(among: candidates) { candidates[id] = nil }
     return PatientMatch.patient(
       for: stated, among: candidates, isCrowded: register.isCrowded(tokens.id))
+  }
+
+  /// Returns the patients with whom the study shares only an id that had ended before its day.
+  private func formerHolders(among candidates: [PatientID: PatientRecord]) async throws
+    -> [PatientID]
+  {
+    guard let studyDay else { return [] }
+    let ids = Array(candidates.filter { $0.value.hasOnlyEndedID(of: stated) }.keys)
+    try await register.loadAnnouncementLogs(of: ids)
+    return ids.filter { id in
+      let time = register.announcementLog(of: id).numberAtMilliseconds
+      let noted = draft.before(.announcements(id)).writtenAt.milliseconds
+      return studyDay.isAfter(announcementAt: time > 0 ? time : noted)
+    }
   }
 
   /// Gives the study and its aliases to a patient, or to a new one for nil.

@@ -254,7 +254,7 @@ package struct PatientWork {
   package var withheld: Set<PatientConsent> = []
   /// Whether the draft follows the hospital's announcements, or completes such a merge.
   package var isAnnounced = false
-  /// The stored patients who are merged into another, or lose a value or their Patient ID, by an
+  /// The stored patients who are merged into another, lose a value, or get a Patient ID, by an
   /// announcement in this draft.
   package var rewritten: Set<PatientID> = []
 }

@@ -54,7 +54,9 @@ struct AnnouncedPatients {
   func load(for announcements: [PatientAnnouncement]) async throws {
     let tokens = Set(announcements.flatMap(\.patientIDs)).map(token)
     let waiting = tokens.map { WaitingRoom.token(ofPatient: $0) }
-    try await draft.load([], .samples, typed: waiting, surveyed: tokens)
+    let dismissals = announcements.filter { $0.kind != .update }
+      .map { RowName.dismissal(of: $0, draft.naming).id }
+    try await draft.load([], .samples, typed: waiting + dismissals, surveyed: tokens)
     let stored = Set(tokens.flatMap(register.holders))
     try await draft.load(
       [], .samples, typed: stored.map { RowName.announcements($0).id },

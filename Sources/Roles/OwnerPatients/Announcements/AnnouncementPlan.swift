@@ -1,5 +1,6 @@
 import Base
 import Cases
+import Dicom
 import ImagePipeline
 import Messages
 import OwnerCore
@@ -40,8 +41,9 @@ struct AnnouncementPlan {
     var ids = [survivor, former].compactMap { $0?.id }
     if ids.first == ids.last { ids = Array(ids.prefix(1)) }
     try await register.loadAnnouncementLogs(of: ids)
-    let digest = Array(draft.naming.token(.waiting, announcement.digest.hex).prefix(8))
-    let isRepeated = ids.contains { register.announcementLog(of: $0).has(digest) }
+    let isRepeated =
+      register.isDismissed(announcement)
+      || ids.contains { register.announcementLog(of: $0).has(announcement) }
     if isRepeated || former == nil && survivor.map(isEnded) == true {
       return AnnouncementOutcome(result: .unchanged, patientIDs: ids.map(\.bytes))
     }
@@ -49,7 +51,7 @@ struct AnnouncementPlan {
     outcome.patientIDs = ids.map(\.bytes)
     for id in ids {
       register.editAnnouncementLog(of: id) { log in
-        log.note(announcement, as: digest)
+        log.note(announcement)
         log.valuesAtMilliseconds = max(log.valuesAtMilliseconds, valuesAt)
       }
     }
@@ -129,6 +131,9 @@ struct AnnouncementPlan {
       // The hospital has taken the doubted values back.
       isChanged = register.edit(patient.id) { $0.doubtedChange = nil }
     }
+    if announcement.kind == .update {
+      try await register.amendProposedMerges(of: patient.id, into: new.id, by: announcement)
+    }
     if try await give(new, former: former, to: patient) { isChanged = true }
     return AnnouncementOutcome(result: isChanged ? .applied : .unchanged)
   }
@@ -152,7 +157,8 @@ struct AnnouncementPlan {
         "the patient \(patient.id.shortID) would get the Patient ID of an erased patient; if they"
           + " are one person, erase this patient too")
     }
-    let reason = patient.isPresent ? announcement.doubt(about: patient.present) : .announcedReversal
+    var reason = patient.isPresent ? announcement.doubt(about: patient.present) : .announcedReversal
+    if reason == nil, try await mayBeNextEmergency(patient) { reason = .announcedConflict }
     if let reason, !isOutdated || reason != .announcedValues {
       return try await doubt(reason, new, former: nil, of: patient)
     }
@@ -166,7 +172,9 @@ struct AnnouncementPlan {
   private func merge(_ former: AnnouncedPatient, into survivor: AnnouncedPatient) async throws
     -> AnnouncementOutcome
   {
-    if let reason = obstacle(toMerging: former, into: survivor) {
+    var reason = obstacle(toMerging: former, into: survivor)
+    if reason == nil, try await mayBeNextEmergency(former) { reason = .announcedConflict }
+    if let reason {
       var announced = announcement.applied(to: survivor.present)
       announced.isAnnounced = false
       try await register.proposeMerge(
@@ -194,6 +202,21 @@ struct AnnouncementPlan {
     return announcement.doubt(about: former.present) ?? announcement.doubt(about: survivor.present)
   }
 
+  /// Whether the announcement has waited for a patient whose studies are all of later days, and
+  /// who shares only the former id with it. That id may have been given out again.
+  private func mayBeNextEmergency(_ former: AnnouncedPatient) async throws -> Bool {
+    let time = announcement.happenedAtMilliseconds
+    let stated = PatientTraits(announcement.stated(under: former.number))
+    guard hasWaited, time > 0, !stated.identifies(PatientTraits(former.present)) else {
+      return false
+    }
+    try await register.loadObjects(of: [former.id])
+    let days = register.objects(of: former.id).compactMap {
+      CalendarDay($0.common.dicom?.studyDate)
+    }
+    return !days.isEmpty && days.allSatisfy { $0.isAfter(announcementAt: time) }
+  }
+
   /// Returns whether the patient's record has changed.
   private func give(_ new: PatientAlias, former: PatientAlias?, to patient: AnnouncedPatient)
     async throws -> Bool
@@ -203,16 +226,15 @@ struct AnnouncementPlan {
     guard isNew || former != nil else { return false }
     let fields: [KeyPath<PatientAlias, String>] = [\.name, \.birthDate, \.sex]
     let deletes = fields.contains { new[keyPath: $0].isEmpty && !old[keyPath: $0].isEmpty }
-    // Initials fit a name too, but they lose its family name or its given name.
-    let letters = [old, new].map { alias -> Int in
-      let parts = alias.name.prefix { $0 != "=" }.split(separator: "^").prefix(2)
-      return parts.joined().count(where: \.isLetter)
-    }
-    if deletes || letters[1] < letters[0] || !PatientMatch.fits(old, new) {
+    // Initials and further words fit a name too, but they change its family name or its given name.
+    let names = [old, new].map { PatientTraits($0).nameKey }
+    let isRenamed = !names[0].isEmpty && names[0] != names[1]
+    let isChanged = try await register.announce(
+      isNew ? new : nil, former: former.map { [$0] } ?? [], of: patient.id)
+    if isChanged, deletes || isRenamed || former != nil || !PatientMatch.fits(old, new) {
       draft.patients.rewritten.insert(patient.id)
     }
-    return try await register.announce(
-      isNew ? new : nil, former: former.map { [$0] } ?? [], of: patient.id)
+    return isChanged
   }
 
   // MARK: Doubts
@@ -281,8 +303,7 @@ struct AnnouncementPlan {
       merge.sex = new.sex
       waiting.announcement = merge
       waiting.valuesAtMilliseconds = max(valuesAt, waiting.valuesAtMilliseconds)
-      room.end(message)
-      try await room.keep([WaitingEntry(waiting)])
+      register.amend(message, to: waiting)
     }
     return AnnouncementOutcome(result: .ignored)
   }

@@ -92,6 +92,17 @@ struct WaitingMergeRule: CommitRule {
     [WaitingRoom.token(ofPatient: naming.tokens(of: PatientAlias(id: file.patient.id)).id)]
   }
 
+  /// Notes the waiting merges that a person undoes or drops.
+  func complete(_ draft: Draft, storing record: ObjectRecord?, for action: RowAction) async throws {
+    guard [.undo, .label].contains(action), !draft.isTakeBack, draft.context.caller != nil else {
+      return
+    }
+    let ended = draft.changes.filter(\.facts.deleted).map { draft.before($0.name) }
+      .filter(\.isWaitingMerge).compactMap { $0.value(WaitingPart.self) }
+      .compactMap { (try? WaitingAnnouncement(decoding: $0.change))?.announcement }
+    if !ended.isEmpty { try await PatientRegister(draft).dismiss(ended) }
+  }
+
   func followUp(_ draft: Draft, storing record: ObjectRecord?, by committer: Committer) async throws
   {
     let merges = WaitingRoom(draft).loaded.filter(\.isMerge)

@@ -215,7 +215,10 @@ function card(doubt, onDecide) {
   const effectOnOne = isChange
     ? "If you accept, the patient gets the values on the right."
     : "As different people, the studies on the right get a new patient.";
-  const effect = isPair ? "As one person they keep the left values." : effectOnOne;
+  const effectOnPair = announced
+    ? "As one person they get the announced values."
+    : "As one person they keep the left values.";
+  const effect = isPair ? effectOnPair : effectOnOne;
   const sides = h("div", comparison(sidesOf(doubt)));
   const swap = () => {
     doubt.patients.reverse();

@@ -110,8 +110,8 @@ package struct SiteAttachments {
     try await forEach(AnnouncementLog.self) { log, row in
       let times = AnnouncementLog(
         valuesAtMilliseconds: log.valuesAtMilliseconds,
-        numberAtMilliseconds: log.numberAtMilliseconds)
-      guard times != AnnouncementLog() else { return }
+        numberAtMilliseconds: log.numberAtMilliseconds, latest: log.latest, others: log.others)
+      guard times != AnnouncementLog(), !row.facts.parent.isEmpty else { return }
       try await add(.announcementTimes(times), of: [row.facts.parent])
     }
     // A merge fits into one part.
