@@ -171,15 +171,6 @@ import Testing
     #expect(try await fixture.names(of: study) == ["100 Conrad^Anna", "100 Albers^Anna"])
   }
 
-  @Test func aHoldOutlastsAMerge() async throws {
-    let held = try await fixture.study(1, of: emergency)
-    try await fixture.study(2, of: .bernd)
-    _ = try await fixture.hold(.patient("ER-0815"))
-    #expect(try await fixture.announce(.merge("ER-0815", into: .bernd)).results == [.applied])
-    _ = try? await fixture.remove(held.studyID)
-    #expect(try await fixture.listed().count == 2)
-  }
-
   @Test func aNewIDFindsThePersonAndTakesTheObjectionAlong() async throws {
     let study = try await fixture.study(1, of: .anna)
     try await fixture.withhold("100")

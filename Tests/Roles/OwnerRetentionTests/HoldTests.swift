@@ -133,6 +133,16 @@ import Testing
     #expect(try await fixture.patient(bernd.studyID).holds.map(\.reason) == ["claim 7"])
   }
 
+  @Test(arguments: ["100", "101"]) func aHoldCoversBothIDsOfAnAnnouncement(id: String) async throws {
+    let earlier = try await fixture.study(1, of: .anna)
+    try await fixture.hold(.patient(id))
+    let merge = PatientAnnouncement(
+      kind: .merge, numbers: [.init(id: "101")], formerNumbers: [.init(id: "100")])
+    _ = try await fixture.ask(ImageOwnerMethods.announcePatients, .init(announcements: [merge]))
+    let later = try await fixture.study(2, of: [.patientID: "101", .patientName: "Albers^Anna"])
+    #expect(try await areHeld(earlier, later) == [true, true])
+  }
+
   @Test func aStudyWithoutAPatientIDStaysHeldWhenItMoves() async throws {
     let unknown = try await fixture.study(1, of: [.patientID: ""])
     let bernd = try await fixture.study(2, of: .bernd)
