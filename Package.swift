@@ -271,7 +271,7 @@ package.targets += layer(
   .target(name: "OwnerModels", dependencies: ["Base", "Enrollment", "ImageEncoder",
     "ImagePipeline", "Inference", "Jobs", "Keys", "Messages", "OwnerCore", "RPC", "SiteMessages",
     logging]),
-  .target(name: "OwnerPatients", dependencies: ["Base", "Cases", "ImagePipeline", "Jobs",
+  .target(name: "OwnerPatients", dependencies: ["Base", "Cases", "Dicom", "ImagePipeline", "Jobs",
     "Messages", "OwnerCore", "RPC", "SiteMessages", "SiteRules"]),
   .target(name: "OwnerPixels", dependencies: ["Base", "Cases", "ImagePipeline", "Jobs",
     "Messages", "OwnerCore", "PictureReading", "RPC", "SiteMessages", "SiteRules", logging]),

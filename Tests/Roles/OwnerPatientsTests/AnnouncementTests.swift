@@ -247,7 +247,8 @@ import Testing
     try await fixture.announce(.update([.patientID: "100", .birthDate: "19580716"], at: 2))
     try await fixture.decide(.merge, [studies[1 - left].patientID], into: studies[left].patientID)
     let present = try await fixture.patient(studies[0].studyID).record?.aliases.first
-    #expect([present?.id, present?.name, present?.birthDate] == ["100", "Conrad^Anna", "19580716"])
+    #expect(
+      [present?.id, present?.name, present?.birthDate] == ["100", "Conrad^Anna", "19580716"])
   }
 
   @Test func aChangeToAnIDInUseIsADoubt() async throws {

@@ -133,7 +133,8 @@ import Testing
     #expect(try await fixture.patient(bernd.studyID).holds.map(\.reason) == ["claim 7"])
   }
 
-  @Test(arguments: ["100", "101"]) func aHoldCoversBothIDsOfAnAnnouncement(id: String) async throws {
+  @Test(arguments: ["100", "101"]) func aHoldCoversBothIDsOfAnAnnouncement(id: String) async throws
+  {
     let earlier = try await fixture.study(1, of: .anna)
     try await fixture.hold(.patient(id))
     let merge = PatientAnnouncement(
