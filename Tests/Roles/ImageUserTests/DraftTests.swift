@@ -52,6 +52,13 @@ import UserTestSupport
     for text in ["Intact ligaments.</p>", "final · 2 March 2026", "not final yet"] {
       #expect(zip.contains(text), "\(text)")
     }
+    // A link shows this page.
+    let series = try await site.seriesFiles(of: study)
+    let handed = try await HandedReports.all(of: series, at: site)
+    var page = StudyPage(pictureFailure: "")
+    for one in series { page.add(one.row, sources: [], of: 0, reports: handed[study]) }
+    let linked = String(decoding: page.bytes(originals: ""), as: UTF8.self)
+    #expect(linked.contains("Intact ligaments.") && !linked.contains("Osteosarcoma"))
     await fixture.stop()
   }
 }

@@ -94,13 +94,40 @@ import Testing
     #expect(try await stored().map { $0.isDraft && $0.isTextOfFile } == [true])
   }
 
-  @Test func aDocumentThatCannotBeReadMakesItsReportPartial() async throws {
+  private func read(document file: String) async throws -> DocumentText {
     let call = try await fixture.client.open(
       ImageOwnerMethods.readDocument, CallOptions(timeout: .seconds(300)))
-    try await call.send(DocumentHeader(sizeBytes: 5))
-    try await call.send(bulk: Array("%PDF-".utf8))
+    try await call.send(DocumentHeader(sizeBytes: numericCast(file.utf8.count)))
+    try await call.send(bulk: Array(file.utf8))
     try await call.finishSending()
-    #expect(try await call.receiveOnly() == DocumentText(isPartial: true))
+    return try await call.receiveOnly()
+  }
+
+  @Test func aDocumentThatCannotBeReadMakesItsReportPartial() async throws {
+    #expect(try await read(document: "%PDF-") == DocumentText(isPartial: true))
+  }
+
+  @Test(arguments: [false, true]) func aScanBelowALetterheadIsNoticed(hasScan: Bool) async throws {
+    let pixels = String(repeating: "20E0", count: 32)
+    let scan = "q 500 0 0 700 50 80 cm BI /W 8 /H 8 /BPC 8 /CS /G /F /AHx ID \(pixels)> EI Q"
+    let page = "BT /G 11 Tf 50 820 Td (Chest report) Tj ET " + (hasScan ? scan : "")
+    let file = """
+      %PDF-1.4
+      1 0 obj << /Type /Catalog /Pages 2 0 R >> endobj
+      2 0 obj << /Type /Pages /Count 1 /Kids [3 0 R] >> endobj
+      3 0 obj << /Type /Page /Parent 2 0 R /MediaBox [0 0 595 842] /Contents 4 0 R
+      /Resources << /Font << /G << /Type /Font /Subtype /Type1 /BaseFont /Helvetica >> >> >> >>
+      endobj
+      4 0 obj << /Length \(page.utf8.count) >>
+      stream
+      \(page)
+      endstream
+      endobj
+      trailer << /Size 5 /Root 1 0 R >>
+      %%EOF
+
+      """
+    #expect(try await read(document: file) == DocumentText(text: "Chest report", isPartial: hasScan))
   }
 
   @Test func theJobMarksNoPatientAfterItsFirstCompletePass() async throws {

@@ -3,9 +3,9 @@ import Messages
 import SiteMessages
 import TestScheduling
 import Testing
-import Words
 
 @testable import Cases
+@testable import Words
 
 /// Follows reports from their files to the stored labels, and to the answers of the search.
 @Suite(.computes) struct ReportMeaningTests {
