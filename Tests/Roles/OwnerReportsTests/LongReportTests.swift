@@ -127,7 +127,8 @@ import Testing
       %%EOF
 
       """
-    #expect(try await read(document: file) == DocumentText(text: "Chest report", isPartial: hasScan))
+    #expect(
+      try await read(document: file) == DocumentText(text: "Chest report", isPartial: hasScan))
   }
 
   @Test func theJobMarksNoPatientAfterItsFirstCompletePass() async throws {
