@@ -98,6 +98,23 @@ import Testing
     #expect(try await Set(fixture.listed().map(\.patientID)) == original)
   }
 
+  @Test func oneUndoTakesBackAChainOfMergesAndNames() async throws {
+    try await fixture.store(all: files(1...4))
+    let original = try await Set(fixture.listed().map(\.patientID))
+    for number in 2...4 {
+      try await announce(
+        .init(
+          kind: .merge, numbers: [.init(id: "P\(number)")],
+          formerNumbers: [.init(id: "P\(number - 1)")]), as: "adt")
+      try await rename(number, as: "adt")
+    }
+    let undone = try await fixture.undo(ChangeSelection(person: "pacs-1:adt"))
+    #expect(undone.entries.allSatisfy { $0.obstacle.isEmpty })
+    let listed = try await fixture.listed()
+    #expect(Set(listed.map(\.patientID)) == original)
+    #expect(listed.allSatisfy { $0.patient?.aliases.map(\.name) == ["Albers^Anna"] })
+  }
+
   @Test func aWaitingMergeBelongsToItsSenderWhenThePicturesCome() async throws {
     let merge = PatientAnnouncement(
       kind: .merge, numbers: [.init(id: "P2")], formerNumbers: [.init(id: "P1")])

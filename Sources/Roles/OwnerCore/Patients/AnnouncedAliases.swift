@@ -1,5 +1,6 @@
 import Base
 import Cases
+import ImagePipeline
 import Messages
 import RPC
 import SiteMessages
