@@ -170,7 +170,7 @@ struct  Sfmedir__V1__MessageStatus
   size_t n_waiting;
   Sfmedir__V1__SpooledMessage **waiting;
   /*
-   * The oldest 100 of the refused messages.
+   * The oldest of each sender, about 100 in all.
    */
   size_t n_refused;
   Sfmedir__V1__SpooledMessage **refused;
@@ -299,8 +299,8 @@ struct  Sfmedir__V1__RefusedSelection
 {
   ProtobufCMessage base;
   /*
-   * Their numbers in the spool. Empty: all refused ones. DiscardRefused also takes the numbers of
-   * waiting ones.
+   * Their numbers in the spool. Empty: all refused objects, and for RetryRefused also messages.
+   * DiscardRefused also takes the numbers of waiting ones. A web server selects only messages.
    */
   size_t n_numbers;
   uint64_t *numbers;
