@@ -8,6 +8,7 @@ public final class LossAlarm: Sendable {
   private let action: String
   private let audit: (any AuditTrail)?
   private let undoDays: Int
+  private let bound: @Sendable (UInt64) -> UInt64
   /// The lowest count since the last alarm, or nil before the first check.
   private let reported = Locked<UInt64?>(nil)
 
@@ -17,25 +18,29 @@ public final class LossAlarm: Sendable {
   ///   - action: the alarm's name in the audit journal.
   ///   - undoDays: the number of days for which deleted items are kept before they are destroyed.
   ///   - audit: the audit journal in which the alarm is raised. If nil, no alarm is raised.
-  public init(_ action: String, undoDays: Int, audit: (any AuditTrail)?) {
+  ///   - bound: returns how many of a total number of items raise the alarm.
+  public init(
+    _ action: String, undoDays: Int, audit: (any AuditTrail)?,
+    bound: @escaping @Sendable (UInt64) -> UInt64 = { LossAlarm.threshold(of: $0) }
+  ) {
+    self.bound = bound
     self.action = action
     self.undoDays = undoDays
     self.audit = audit
   }
 
-  /// Returns how many of `total` items must become due for deletion to raise the alarm: a tenth,
-  /// but at least 20 and at most 10,000.
+  /// Returns the usual bound: a tenth of `total`, but at least 20 and at most 10,000.
   public static func threshold(of total: UInt64) -> UInt64 { min(max(20, total / 10), 10_000) }
 
   /// Raises the alarm if `count`, the number of items that are due for deletion among `total`
-  /// items, has grown by at least ``threshold(of:)``. The growth is measured from the lowest count
+  /// items, has grown by at least the alarm's bound. The growth is measured from the lowest count
   /// since the last alarm, or from 0 before the first alarm.
   ///
   /// The alarm's text is the two numbers followed by `what`, as in "30 of 200 " + `what`.
   public func check(_ count: UInt64, of total: UInt64, _ what: String) async throws {
     let isDue = reported.withLock { reported in
       let lowest = min(reported ?? baselineAtStart(count: count), count)
-      let hasGrown = count >= lowest + Self.threshold(of: total)
+      let hasGrown = count >= lowest + bound(total)
       reported = hasGrown ? count : lowest
       return hasGrown
     }

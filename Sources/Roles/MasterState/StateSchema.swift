@@ -17,6 +17,7 @@ struct StateSchema {
   /// also ignore a new table, so only commands of a higher level may depend on its content.
   static let additions: [String] = [
     AuditTable.schema, TypedRowIndex.schema, ErasedNames.schema, RowReferences.schema,
+    ReplacedFiles.schema,
   ]
 
   init(_ database: Database) { self.database = database }

@@ -15,7 +15,7 @@ struct UploadCalls: Sendable {
   let uploads: UploadPipeline
   let uploadsInMemory: AdmissionGate
   let foreground: ForegroundGauge
-  let mergeLimit: MergeLimit
+  let deletionLimit: DeletionLimit
 
   func register(on router: inout Router) {
     router.streaming(MasterCloudMethods.putObject) { call in
@@ -27,7 +27,7 @@ struct UploadCalls: Sendable {
     router.unary(MasterCloudMethods.listRewrites) { request, context in
       try await log.readBarrier()
       let now = Runtime.clock.wallTime()
-      let limit = try await mergeLimit.objects()
+      let limit = try await deletionLimit.mergingObjects()
       return try await queries.read(context) {
         try $0.rewrites.list(request, of: context.identity.site, at: now, mergingAtMost: limit)
       }

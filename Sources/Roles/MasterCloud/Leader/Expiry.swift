@@ -11,8 +11,9 @@ struct Expiry: Sendable {
   let log: any ReplicatedLog
   let keys: KeySource
   let audit: (any AuditTrail)?
-  /// The limit of the last pass, if it has met held files. They may stay for years, so the next
-  /// pass waits for a tick.
+  var deletionLimit: DeletionLimit?
+  /// The limit of the last pass, if it may have left files. Held ones may stay for years, and the
+  /// slaves need time to report deletions. So the next pass waits for a tick.
   let examined = Locked<RunningTime?>(nil)
 
   /// Whether an open alarm about loss stops all expiry.
@@ -74,17 +75,21 @@ struct Expiry: Sendable {
   func eraseFiles() async throws {
     let until = try await limit()
     var place: FileTable.RemovalPlace?
-    var hasHeldFiles = false
+    var hasLeftFiles = false
+    // Without days for an undo, a removal is final at once.
+    var room: UInt64 = .max
+    if undoDays > 0, let deletionLimit { room = try await deletionLimit.expiringObjects() }
+    let isPaced = room != .max
     while !isHeld {
-      let (ids, last) = try await state.read { [place] in
-        try $0.fileTable.removedFiles(until: until, after: place, limit: ObjectLimits.files)
+      let (ids, last, taken) = try await state.read { [place, room] in
+        try $0.fileTable.removedFiles(
+          until: until, after: place, limit: ObjectLimits.files, replacedObjects: room)
       }
-      guard let last else { return examined.withLock { $0 = hasHeldFiles ? until : nil } }
+      guard let last else { return examined.withLock { $0 = hasLeftFiles ? until : nil } }
       place = last
-      if ids.isEmpty {
-        hasHeldFiles = true
-        continue
-      }
+      room -= taken
+      if ids.isEmpty || isPaced && taken > 0 { hasLeftFiles = true }
+      if ids.isEmpty { continue }
       let erase = EraseFiles(
         fileIDs: ids.map(\.bytes), removedUntilMilliseconds: until.milliseconds)
       try await log.propose(.eraseFiles(erase)).check()

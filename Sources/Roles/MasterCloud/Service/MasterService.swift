@@ -49,7 +49,7 @@ public final class MasterService: Sendable {
   private let closedAt = Locked<[KeyID: UInt64]>([:])
   private let foundTolerance = Locked<ToleranceSurvey.Finding?>(nil)
   private let growth = Forecast.Memory()
-  private let massRemoval: LossAlarm
+  private let removalAlarms: RemovalAlarms
   /// The last bulletin of the key control entity, or nil if there is none.
   let bulletin = Locked<Bulletin?>(nil)
   /// The group of this master's workers, which ``stop()`` stops.
@@ -138,10 +138,11 @@ public final class MasterService: Sendable {
     repair = Self.makeRepair(
       configuration, reader, survey, reconciler, active: activeMoves, foreground: foreground, clock)
     expiry = Expiry(
-      undoDays: configuration.undoDays, state: state, log: log, keys: keys, audit: audit)
+      undoDays: configuration.undoDays, state: state, log: log, keys: keys, audit: audit,
+      deletionLimit: DeletionLimit(state: state, slaves: slaves, bulletin: bulletin))
     upkeep = RecordUpkeep(configuration: configuration, state: state, log: log, keys: keys)
     erasures = OrderedErasure(upkeep: upkeep, reconciler: reconciler, journal: journal)
-    massRemoval = LossAlarm("mass removal", undoDays: configuration.undoDays, audit: audit)
+    removalAlarms = RemovalAlarms(undoDays: configuration.undoDays, audit: audit)
   }
 
   var poller: SlavePoller {
@@ -310,10 +311,7 @@ public final class MasterService: Sendable {
     // This runs on followers too, because the leader may be stolen.
     workers.start(Worker("removals", every: .seconds(10), priority: .utility, isLight: true)) {
       [self] in
-      let counts = try await state.counts()
-      try await massRemoval.check(
-        counts.removedFiles, of: counts.files + counts.removedFiles,
-        "files are removed, and will be erased after \(configuration.undoDays) days")
+      try await removalAlarms.check(state)
       return .idle
     }
   }
@@ -405,7 +403,7 @@ public final class MasterService: Sendable {
       undoDays: configuration.undoDays, log: served, queries: queries, survey: survey,
       progress: repair.progress, uploads: uploads, uploadsInMemory: uploadsInMemory,
       foreground: foreground,
-      mergeLimit: MergeLimit(state: state, slaves: slaves, bulletin: bulletin)
+      deletionLimit: DeletionLimit(state: state, slaves: slaves, bulletin: bulletin)
     ).register(on: &router)
     ReadCalls(log: served, queries: queries, fetches: fetches, foreground: foreground).register(
       on: &router)

@@ -83,6 +83,11 @@ struct CheckedCommit: StateTable, CheckedUpload {
       }
     }
     for copy in toggled { try fileTable.toggle(copy, at: time) }
+    let removed = toggled.filter(\.file.isVisible)
+    let restored = toggled.count - removed.count
+    if removed.count <= restored + (record?.files.count ?? 0) {
+      for copy in removed { try replacedFiles.add(copy.file.number, of: copy.objectID) }
+    }
     try budgets.keep(reply, of: commit.caller, at: time)
     return Applied(outcome: LogOutcome(commit: reply), changed: changed)
   }

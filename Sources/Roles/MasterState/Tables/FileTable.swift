@@ -152,11 +152,12 @@ package struct FileTable: StateTable {
   /// Examines the next `limit` files that were removed before `time` and can still be restored.
   /// `time` is no date, but the total time for which the cluster has had a leader.
   ///
-  /// - Returns: the ids of those that no hold or data set keeps, and their last place, or nil if
-  ///   there was none.
-  package func removedFiles(until time: RunningTime, after place: RemovalPlace?, limit: Int) throws
-    -> (ids: [FileID], last: RemovalPlace?)
-  {
+  /// - Parameter replacedObjects: how many objects with replaced files to take at most.
+  /// - Returns: the ids of those that no hold or data set keeps; their last place, or nil if there
+  ///   was none; and how many objects with replaced files were taken.
+  package func removedFiles(
+    until time: RunningTime, after place: RemovalPlace?, limit: Int, replacedObjects: UInt64 = .max
+  ) throws -> (ids: [FileID], last: RemovalPlace?, replacedObjects: UInt64) {
     let start: [Int64] = [place?.time ?? -1, place?.object ?? 0, place?.number ?? 0]
     let places = try database.all(
       """
@@ -169,13 +170,20 @@ package struct FileTable: StateTable {
     let entries = try byObject.keys.sorted().flatMap {
       try objectTable.entries(from: "objects o WHERE number = ?", [.integer($0)])
     }
-    let files = try expiring(entries).flatMap { entry in
+    var files: [FileID] = []
+    var taken: UInt64 = 0
+    for entry in try expiring(entries) {
       let numbers = byObject[entry.number, default: []].map { UInt32($0.number) }
       let kept = try datasetTable(of: entry.site).keptFiles(in: entry.series)
-      return try names(of: Set(numbers), in: entry.number).compactMap { FileID($0.fileID) }
+      let due = try names(of: Set(numbers), in: entry.number).compactMap { FileID($0.fileID) }
         .filter { !kept.contains($0) }
+      if !due.isEmpty, try replacedFiles.contains(of: entry) {
+        guard taken < replacedObjects else { continue }
+        taken += 1
+      }
+      files += due
     }
-    return (files, places.last)
+    return (files, places.last, taken)
   }
 
   /// Returns the files that a new version of an object's row would remove or restore, in their

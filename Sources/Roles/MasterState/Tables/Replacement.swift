@@ -133,6 +133,9 @@ struct Replacement: StateTable, CheckedUpload {
           .integer(origin.entry.number), .number(origin.file.number), .id(id),
           .number(file.number),
         ])
+      if try replacedFiles.contains(origin.file.number, of: origin.entry) {
+        try replacedFiles.add(file.number, of: id)
+      }
     }
     for row in versions { try rows.write(row, at: storedAt) }
     if old.count == 1 { try copyTimesOfVersions() }

@@ -16,6 +16,7 @@ extension StateTable {
   var moveTable: MoveTable { MoveTable(database: database) }
   package var siteTable: SiteTable { SiteTable(database: database) }
   package var fileTable: FileTable { FileTable(database: database) }
+  package var replacedFiles: ReplacedFiles { ReplacedFiles(database: database) }
   package var fileIndex: FileIndex { FileIndex(database: database) }
   package var featureTable: FeatureTable { FeatureTable(database: database) }
   var placementTable: PlacementTable { PlacementTable(database: database) }
