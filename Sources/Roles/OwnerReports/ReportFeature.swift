@@ -43,9 +43,16 @@ package struct ReportFeature: OwnerFeature {
   }
 
   package func describe(in status: inout NodeStatusReply, _ context: CallContext) async {
-    guard !status.master.isEmpty else { return }
-    // The status must not wait for a slow master, which it reports in any case.
-    try? await WaitingList(owner: owner, context: .background(seconds: 2)).count(into: &status)
+    guard !status.master.isEmpty else {
+      status.reportsProblem = "no master answers"
+      return
+    }
+    do {
+      // The status must not wait for a slow master.
+      try await WaitingList(owner: owner, context: .background(seconds: 2)).count(into: &status)
+    } catch {
+      status.reportsProblem = "\(error)"
+    }
   }
 
   package func addJobs(to queue: JobQueue) {

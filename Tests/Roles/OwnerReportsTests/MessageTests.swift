@@ -214,6 +214,15 @@ import Testing
     #expect(try await reports(of: her) == ["Cyst."])
   }
 
+  @Test func theStatusSaysIfItCannotCountTheWaitingResults() async throws {
+    fixture.master.fail(MasterCloudMethods.lookup, with: [RPCError(.invalidArgument, "broken")])
+    for master in ["mcs-1", ""] {
+      var status = NodeStatusReply(master: master)
+      await ReportFeature(fixture.owner).describe(in: &status, .background())
+      #expect(status.reportsProblem != "")
+    }
+  }
+
   @Test func aResultThatDoesNotFitShowsUntilItsPatientIsCorrected() async throws {
     #expect(try await send(result("A1", "Cyst.", of: married)) == [.waiting])
     let her = try await fixture.study(1, of: .anna)

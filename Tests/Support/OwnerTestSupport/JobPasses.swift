@@ -50,7 +50,7 @@ extension ImageOwner {
     await eventually {
       status = NodeStatusReply(master: "mcs-1")
       for feature in features { await feature.describe(in: &status, .background()) }
-      return !status.master.isEmpty && status.doubtsProblem.isEmpty
+      return !status.master.isEmpty && status.doubtsProblem.isEmpty && status.reportsProblem.isEmpty
     }
     return status
   }

@@ -28,6 +28,9 @@ extension NodeStatusReply {
   }
 
   private var waitingLines: [String] {
+    guard reportsProblem.isEmpty else {
+      return ["waiting reports of \(node): it is unknown if any need a person: \(reportsProblem)"]
+    }
     let bound = hasMoreReports ? "at least " : ""
     let counts = [
       (refusedReports, "cannot be applied to the pictures that have come"),
@@ -120,8 +123,8 @@ extension NodeStatusReply {
     pixels?.add(to: &line)
     if role == Role.imageOwner.rawValue {
       line["studies_in_doubt"] = doubtsProblem.isEmpty ? JSONValue(studiesInDoubt) : JSONValue.null
-      line["refused_reports"] = JSONValue(refusedReports)
-      line["overdue_reports"] = JSONValue(overdueReports)
+      line["refused_reports"] = reportsProblem.isEmpty ? JSONValue(refusedReports) : JSONValue.null
+      line["overdue_reports"] = reportsProblem.isEmpty ? JSONValue(overdueReports) : JSONValue.null
       line["heads_with_objectors"] = .array(headsWithObjectors.map { .string($0) })
     }
     if let findings { line["findings"] = .object(findings.cardsJSON) }

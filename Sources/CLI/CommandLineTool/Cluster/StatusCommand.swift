@@ -33,7 +33,7 @@ struct StatusCommand: ClusterCommand {
       precision, precision_without, obstacle, campaign, by_descriptors), for users findings \
       (cards, learning and obstacle, as in 'sfmedir findings'), for owners text_detector, \
       pixel_limitation, series_to_check, series_check_failed, synthetic_pictures, \
-      refused_reports, overdue_reports (both counted up to 64), \
+      refused_reports, overdue_reports (both counted up to 64, and null if unknown), \
       heads_with_objectors and studies_in_doubt (null if it is unknown), \
       and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
