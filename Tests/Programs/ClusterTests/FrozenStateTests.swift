@@ -222,7 +222,8 @@ extension TestCluster {
         $0.text(0)
       }
       return try tables.filter { table in
-        guard !["outbox", "block_checksums"].contains(table) else { return false }
+        let local = ["outbox", "block_checksums", "replaced_files", "replaced_count"]
+        guard !local.contains(table) else { return false }
         let both = [("main", "other"), ("other", "main")].map {
           "SELECT * FROM (SELECT * FROM \($0).\(table) EXCEPT SELECT * FROM \($1).\(table))"
         }

@@ -72,6 +72,14 @@ import Testing
     #expect(try await sample.state.counts().removedFiles == 0)
   }
 
+  @Test func aFileThatWasOnlyRemovedReplacesNoOther() async throws {
+    let object = SampleObject(1, files: 2)
+    try await sample.store(object)
+    try await sample.commit(object.removal)
+    try await sample.commit(object.removal.next { $0.removed = [1] })
+    #expect(try await replaced() == 0)
+  }
+
   @Test func aRewrittenObjectKeepsItsReplacedFiles() async throws {
     let (old, _) = try await replace(2, by: 2)
     let expired = EraseFiles(fileIDs: [old.record.files[1].fileID], removedUntilMilliseconds: .max)

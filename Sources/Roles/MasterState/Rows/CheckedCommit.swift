@@ -82,14 +82,18 @@ struct CheckedCommit: StateTable, CheckedUpload {
         changed.formUnion(try nameTable(of: site).objects(below: row.id).map(\.objectID))
       }
     }
-    for copy in toggled { try fileTable.toggle(copy, at: time) }
-    let removed = toggled.filter(\.file.isVisible)
-    let restored = toggled.count - removed.count
-    if removed.count <= restored + (record?.files.count ?? 0) {
-      for copy in removed { try replacedFiles.add(copy.file.number, of: copy.objectID) }
-    }
+    try toggleFiles()
     try budgets.keep(reply, of: commit.caller, at: time)
     return Applied(outcome: LogOutcome(commit: reply), changed: changed)
+  }
+
+  private func toggleFiles() throws {
+    // The undo of a correction exchanges its files again. Other restored files replace nothing.
+    let returning = try toggled.filter { try replacedFiles.contains($0.file.number, of: $0.objectID) }
+    for copy in toggled { try fileTable.toggle(copy, at: time) }
+    let removed = toggled.filter(\.file.isVisible)
+    guard removed.count <= returning.count + (record?.files.count ?? 0) else { return }
+    for copy in removed { try replacedFiles.add(copy.file.number, of: copy.objectID) }
   }
 
   // MARK: Rows

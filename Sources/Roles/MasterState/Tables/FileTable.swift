@@ -177,7 +177,7 @@ package struct FileTable: StateTable {
       let kept = try datasetTable(of: entry.site).keptFiles(in: entry.series)
       let due = try names(of: Set(numbers), in: entry.number).compactMap { FileID($0.fileID) }
         .filter { !kept.contains($0) }
-      if !due.isEmpty, try replacedFiles.contains(of: entry) {
+      if !due.isEmpty, try replacedFiles.contains(of: entry.id) {
         guard taken < replacedObjects else { continue }
         taken += 1
       }

@@ -4,7 +4,7 @@ import SQLite
 
 /// The kept files whose removal has left as many others in their place (docs/design/security.md).
 ///
-/// No command reads this table, and the journal does not have it. So it may differ between masters.
+/// No outcome depends on these tables, and the journal lacks them, so masters may differ in them.
 /// A file that an older program has removed, or that a restore has brought, counts as only removed.
 package struct ReplacedFiles: StateTable {
   package let database: Database
@@ -14,12 +14,13 @@ package struct ReplacedFiles: StateTable {
     CREATE TABLE replaced_files (
       object INTEGER NOT NULL, number INTEGER NOT NULL, PRIMARY KEY (object, number)
     ) WITHOUT ROWID;
+    CREATE TABLE replaced_count (files INTEGER NOT NULL);
+    INSERT INTO replaced_count VALUES (0);
     CREATE TRIGGER replaced_file_added AFTER INSERT ON replaced_files BEGIN
-      INSERT INTO meta VALUES ('replaced_files', 1)
-      ON CONFLICT (key) DO UPDATE SET value = value + 1;
+      UPDATE replaced_count SET files = files + 1;
     END;
     CREATE TRIGGER replaced_file_dropped AFTER DELETE ON replaced_files BEGIN
-      UPDATE meta SET value = value - 1 WHERE key = 'replaced_files';
+      UPDATE replaced_count SET files = files - 1;
     END;
     CREATE TRIGGER removal_dropped AFTER DELETE ON removals BEGIN
       DELETE FROM replaced_files WHERE object = old.object AND number = old.number;
@@ -30,14 +31,17 @@ package struct ReplacedFiles: StateTable {
     """
 
   package func count() throws(DatabaseError) -> UInt64 {
-    UInt64(clamping: try database.meta("replaced_files"))
+    try database.first("SELECT files FROM replaced_count", []) { UInt64(clamping: $0.integer(0)) }
+      ?? 0
   }
 
   /// Whether the object has a replaced file; with a number, whether that file is one.
-  func contains(_ number: UInt32? = nil, of entry: ObjectEntry) throws(DatabaseError) -> Bool {
+  func contains(_ number: UInt32? = nil, of id: ObjectID) throws(DatabaseError) -> Bool {
     try database.hasRow(
-      "replaced_files WHERE object = ? AND number BETWEEN ? AND ?",
-      [.integer(entry.number), .number(number ?? 0), .number(number ?? UInt32.max)])
+      """
+      replaced_files WHERE object = (SELECT number FROM objects WHERE object_id = ?)
+      AND number BETWEEN ? AND ?
+      """, [.id(id), .number(number ?? 0), .number(number ?? UInt32.max)])
   }
 
   /// Notes that a file is replaced. It must be removed and kept.

@@ -133,7 +133,7 @@ struct Replacement: StateTable, CheckedUpload {
           .integer(origin.entry.number), .number(origin.file.number), .id(id),
           .number(file.number),
         ])
-      if try replacedFiles.contains(origin.file.number, of: origin.entry) {
+      if try replacedFiles.contains(origin.file.number, of: origin.entry.id) {
         try replacedFiles.add(file.number, of: id)
       }
     }
