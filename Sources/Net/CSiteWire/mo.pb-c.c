@@ -8769,7 +8769,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__job_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__job_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[32] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[33] =
 {
   {
     "node",
@@ -9155,6 +9155,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "reports_problem",
+    213,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, reports_problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -9183,6 +9195,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   20,   /* field[20] = pixels */
   7,   /* field[7] = problem */
   29,   /* field[29] = refused_reports */
+  32,   /* field[32] = reports_problem */
   23,   /* field[23] = reports_to_embed */
   1,   /* field[1] = role */
   22,   /* field[22] = sentence_model */
@@ -9200,7 +9213,7 @@ static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[8 +
   { 140, 26 },
   { 145, 28 },
   { 210, 29 },
-  { 0, 32 }
+  { 0, 33 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -9210,7 +9223,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  32,
+  33,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
   8,  sfmedir__v1__node_status_reply__number_ranges,

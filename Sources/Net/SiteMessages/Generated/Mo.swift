@@ -2822,6 +2822,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var refusedReports: UInt32 = 0
   public var overdueReports: UInt32 = 0
   public var hasMoreReports: Bool = false
+  public var reportsProblem: String = ""
 
   public init() {}
   public init(
@@ -2834,7 +2835,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
     pixels: PixelStatus? = nil, findings: FindingsReply? = nil, sentenceModel: String = "",
     reportsToEmbed: UInt64 = 0, furtherEncoders: [EncoderStatus] = [], jobs: [JobStatus] = [],
     studiesInDoubt: UInt64 = 0, doubtsProblem: String = "", headsWithObjectors: [String] = [],
-    refusedReports: UInt32 = 0, overdueReports: UInt32 = 0, hasMoreReports: Bool = false
+    refusedReports: UInt32 = 0, overdueReports: UInt32 = 0, hasMoreReports: Bool = false,
+    reportsProblem: String = ""
   ) {
     self.node = node
     self.role = role
@@ -2868,6 +2870,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.refusedReports = refusedReports
     self.overdueReports = overdueReports
     self.hasMoreReports = hasMoreReports
+    self.reportsProblem = reportsProblem
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -2904,6 +2907,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&refusedReports, &c.refused_reports)
     try a.copy(&overdueReports, &c.overdue_reports)
     try a.copy(&hasMoreReports, &c.has_more_reports)
+    try a.copy(&reportsProblem, &c.reports_problem)
   }
 }
 

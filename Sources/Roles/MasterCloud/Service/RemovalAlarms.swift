@@ -17,7 +17,9 @@ struct RemovalAlarms: Sendable {
   }
 
   func check(_ state: ClusterState) async throws {
-    let (counts, replaced) = try await state.read { (try $0.counts(), try $0.replacedFiles.count()) }
+    let (counts, replaced) = try await state.read {
+      (try $0.counts(), try $0.replacedFiles.count())
+    }
     let total = counts.files + counts.removedFiles
     let removed = counts.removedFiles - min(replaced, counts.removedFiles)
     try await removal.check(removed, of: total, "files are removed, \(fate)")

@@ -89,7 +89,9 @@ struct CheckedCommit: StateTable, CheckedUpload {
 
   private func toggleFiles() throws {
     // The undo of a correction exchanges its files again. Other restored files replace nothing.
-    let returning = try toggled.filter { try replacedFiles.contains($0.file.number, of: $0.objectID) }
+    let returning = try toggled.filter {
+      try replacedFiles.contains($0.file.number, of: $0.objectID)
+    }
     for copy in toggled { try fileTable.toggle(copy, at: time) }
     let removed = toggled.filter(\.file.isVisible)
     guard removed.count <= returning.count + (record?.files.count ?? 0) else { return }
