@@ -46,16 +46,21 @@ import Testing
     #expect(trail.alarms.first?.detail.hasPrefix("30 of 119 ") == true)
   }
 
-  @Test func tenThousandReplacedFilesRaiseAnAlarmAboutLoss() async throws {
+  @Test func aThousandReplacedFilesOfASmallArchiveRaiseAnAlarmAboutLoss() async throws {
     let trail = CapturedAudit()
     let alarms = RemovalAlarms(undoDays: 14, audit: trail)
-    for seed in 1...20 as ClosedRange<UInt64> {
+    for seed in 1...2 as ClosedRange<UInt64> {
       #expect(trail.alarms == [])
       try await replace(500, by: 500, seed: seed)
       try await alarms.check(sample.state)
     }
     #expect(trail.alarms.map(\.action) == ["mass replacement"])
     #expect(trail.alarms.map(\.isLoss) == [true])
+  }
+
+  @Test func theBoundOfReplacedFilesGrowsWithTheArchive() {
+    let totals: [UInt64] = [100, 9000, 60_000, 1_000_000]
+    #expect(totals.map(RemovalAlarms.replacementBound) == [1000, 3000, 10_000, 100_000])
   }
 
   @Test func theCountFollowsAnUndoAndTheExpiry() async throws {

@@ -10,10 +10,17 @@ struct RemovalAlarms: Sendable {
 
   init(undoDays: Int, audit: (any AuditTrail)?) {
     removal = LossAlarm("mass removal", undoDays: undoDays, audit: audit)
-    // The correction of one patient replaces thousands of files, however small the archive is.
     replacement = LossAlarm(
-      "mass replacement", undoDays: undoDays, audit: audit, bound: { max(10_000, $0 / 10) })
+      "mass replacement", undoDays: undoDays, audit: audit, bound: { Self.replacementBound(of: $0) })
     fate = "and will be erased after \(undoDays) days"
+  }
+
+  /// Returns the number of replaced files that raises the alarm. The correction of one patient
+  /// replaces thousands, but a thief must not get all files of a clinic.
+  ///
+  /// - Parameter total: includes the replaced files, so a third of it is half of the visible ones.
+  static func replacementBound(of total: UInt64) -> UInt64 {
+    max(1000, min(10_000, total / 3), total / 10)
   }
 
   func check(_ state: ClusterState) async throws {
