@@ -49,6 +49,8 @@ def test_a_link_opens_its_patient_through_the_login(hospital, lab):
     expect(page.locator(".visit")).to_have_count(2)
     follow("requestType=PATIENT&patientID=EHR-7")
     expect(page.locator(".candidate")).to_have_count(2)
+    page.set_viewport_size({"width": 390, "height": 800})
+    assert page.evaluate("document.documentElement.scrollWidth") == 390
     page.get_by_role("link", name="<b>Bo").click()
     expect(page.locator("h1")).to_have_text("<b>Bo")
     follow("requestType=PATIENT&patientID=EHR-*")

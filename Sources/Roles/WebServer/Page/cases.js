@@ -36,7 +36,7 @@ export function reportBlocks(found, none = "") {
   const { report, reports = [] } = found;
   if (!reports.length) return [h("h3", "Report"), h("p.report", report || h("span.muted", none))];
   return reports.map(({ status, date, partial, sections }) => [
-    h("h3", REPORT_TITLES[status] ?? "Report"),
+    h(status === "preliminary" ? "h3.is-draft" : "h3", REPORT_TITLES[status] ?? "Report"),
     (date || partial) &&
       h("p.muted", joined(status === "final" && "Final", date, partial && "Not read in full")),
     h(

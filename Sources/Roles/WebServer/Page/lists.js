@@ -144,7 +144,7 @@ export function askToExport(what, parameters, resolve) {
         "and heads are left out. Text in pictures is painted out. omissions.csv lists both.",
     ),
     session.has("reader") &&
-      choice(option(false), "With names", "The original files, with all labels and reports."),
+      choice(option(false), "With names", "The originals and their labels, without HL7 reports."),
   ];
   ask(`Export ${what}`, fields, "Download", async (signal, report) => {
     const json = resolve && { cases: (await resolve(signal, report)).map(({ id }) => id) };

@@ -21,7 +21,7 @@ const TITLES = ["Received", "Study", "Patient ID", "Reason", "Is dropped", ""];
  * @returns {HTMLElement}
  */
 export function waitingSection(signal) {
-  const element = h("div");
+  const element = h("div.waiting-reports");
   /** @returns {Promise<void>} */
   async function load() {
     try {
