@@ -76,6 +76,7 @@ struct Passage {
   func phrase(at start: Int, before limit: Int, in sections: [Language.Section])
     -> (section: Language.Section, end: Int)?
   {
+    if isDiameterSign(at: start) { return nil }
     for entry in meanings[start].phrases where sections.contains(entry.section) {
       var rest = entry.words.dropFirst()
       var at = start + 1
@@ -87,6 +88,12 @@ struct Passage {
       if rest.isEmpty { return (entry.section, at) }
     }
     return nil
+  }
+
+  /// Whether a word is "Ø" as in "Ø 5 mm". Directly before a finding, that sign denies it.
+  private func isDiameterSign(at: Int) -> Bool {
+    guard words[at].range.count == 2, words[at].text == "ø" else { return false }
+    return at + 1 == words.count || gaps[at + 1] != .space || !meanings[at + 1].isFinding
   }
 
   /// Returns the positions of those words that carry a meaning. The letter of "type A" is such a

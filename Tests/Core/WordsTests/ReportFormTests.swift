@@ -41,6 +41,20 @@ private let englishSite = Mutex(
     return SectionedReport(text, sections: starts)
   }
 
+  @Test func pertinentNegativesAndSignaturesAffirmNothing() {
+    expect(.denied, in: "The heart is normal. Pertinent negatives: pneumothorax.")
+    expect(.denied, in: "The lungs are clear, neg for pneumothorax.")
+    let signed = "IMPRESSION: Small pneumothorax.\nElectronically signed by: Ann Lee, Cancer Center"
+    expect(.unmentioned, on: "cancer", in: signed)
+    expect(.affirmed, in: signed)
+  }
+
+  @Test func theSignOfADiameterDeniesOnlyAFinding() {
+    let report = "Befund: Das Herz ist normal groß. Ø Pneumothorax. Ø 5 mm großer Rundherd links."
+    expect(.denied, in: report)
+    expect(.affirmed, on: "Rundherd", in: report)
+  }
+
   @Test func aHeadingHasOneRoleInAllLanguages() {
     let headings: [SectionRole?: [String]] = [
       .history: [
