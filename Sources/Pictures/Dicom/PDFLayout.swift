@@ -30,6 +30,50 @@ struct PDFPiece {
     isPlaced && other.isPlaced && 3 * abs(middle - other.middle) <= min(height, other.height)
   }
 
+  func sharesColumn(with other: PDFPiece) -> Bool { left < other.right && other.left < right }
+
+  /// Joins the lines of a cell if another cell of one line stands beside its middle. Browsers
+  /// centre the cells of a row like that.
+  static func joiningCentredCells(_ phrases: [PDFPiece]) -> [PDFPiece] {
+    var blocks: [[Int]] = []
+    var lowest: [Int: Int] = [:]
+    let placed = phrases.indices.filter { phrases[$0].isPlaced }
+    for at in placed.sorted(by: { (phrases[$0].top, $0) < (phrases[$1].top, $1) }) {
+      let column = phrases[at].left / PDFLayout.slack
+      if let block = lowest[column], let upper = blocks[block].last.map({ phrases[$0] }),
+        20 * (phrases[at].top - upper.top) <= 23 * upper.height
+      {
+        blocks[block].append(at)
+      } else {
+        lowest[column] = blocks.count
+        blocks.append([at])
+      }
+    }
+    let middles = Set(blocks.filter { $0.count == 1 }.map { phrases[$0[0]].middle })
+    var joined: [PDFPiece?] = phrases
+    for block in blocks where (2...8).contains(block.count) {
+      let lines = block.map { phrases[$0] }
+      var cell = lines[0]
+      let shift = (lines[lines.count - 1].middle - cell.middle) / 2
+      // Three lines may be three rows, of which only the second has another cell.
+      let isWrapped = zip(lines, lines.dropFirst()).allSatisfy {
+        $0.wordCount >= 8 || $1.text.first?.isLowercase == true
+      }
+      guard isWrapped || lines.count.isMultiple(of: 2),
+        (-8...8).contains(where: { middles.contains(cell.middle + shift + $0) })
+      else { continue }
+      for line in lines.dropFirst() {
+        cell.text += (cell.text.last == "-" ? "\n" : " ") + line.text
+        cell.right = max(cell.right, line.right)
+      }
+      cell.top += shift
+      cell.bottom += shift
+      for at in block { joined[at] = nil }
+      joined[block[0]] = cell
+    }
+    return joined.compactMap { $0 }
+  }
+
   /// Joins the words that follow each other closely in one line.
   static func phrases(of words: [PDFPiece]) -> [PDFPiece] {
     var phrases: [PDFPiece] = []
@@ -50,8 +94,8 @@ struct PDFPiece {
   }
 }
 
-/// The lines of one page. They keep poppler's reading order, which goes through one column after
-/// the other. Only the cells of a table's row are brought together.
+/// The lines of one page, one column after the other. Only the cells of a table's row are brought
+/// together.
 struct PDFLayout {
   private let phrases: [PDFPiece]
   /// The phrases on each level of the page, from the top and from the left.
@@ -60,10 +104,11 @@ struct PDFLayout {
   private var above: [Int: Int] = [:]
 
   /// The distance within which two left edges are the same.
-  private static let slack = 20
+  static let slack = 20
   private static let ticks: Set<String> = ["x", "X", "×", "✓", "✔", "✗", "☒", "☑"]
 
-  init(_ phrases: [PDFPiece]) {
+  init(_ listed: [PDFPiece]) {
+    let phrases = PDFPiece.joiningCentredCells(listed)
     self.phrases = phrases
     var lowest: [Int: Int] = [:]
     let placed = phrases.indices.filter { phrases[$0].isPlaced }
@@ -105,7 +150,17 @@ struct PDFLayout {
     }
     var header: [Int] = []
     var written: [Int: String] = [:]
+    var names: (texts: [String], key: Int, row: [Int])?
     for row in rows {
+      let own = row.map { texts[$0] }
+      if let names, let fields = ReportRecord.lines(names: names.texts, above: own),
+        zip(names.row, row).allSatisfy({ phrases[$0].sharesColumn(with: phrases[$1]) })
+      {
+        written[names.key] = nil
+        written[row.min() ?? 0] = fields
+        continue
+      }
+      names = (own, row.min() ?? 0, row)
       let isTicked = row.contains { Self.ticks.contains(texts[$0]) }
       if !isTicked, row.count > 2 { header = row }
       written[row.min() ?? 0] = Self.line(
@@ -115,7 +170,52 @@ struct PDFLayout {
           return texts[title ?? at]
         })
     }
-    return phrases.indices.compactMap { written[$0] ?? (cells[$0] == nil ? texts[$0] : nil) }
+    return readingOrder(cells: Set(cells.keys)).compactMap {
+      written[$0] ?? (cells[$0] == nil ? texts[$0] : nil)
+    }
+  }
+
+  /// Returns poppler's order, unless it has a phrase before one above it with the same left edge.
+  /// That happens to headings in columns, and would put findings into the history.
+  private func readingOrder(cells: Set<Int>) -> [Int] {
+    let placed = levels.flatMap { $0 }
+    var latest: [Int: Int] = [:]
+    let isOrdered = placed.filter { !cells.contains($0) }.allSatisfy { at in
+      latest.updateValue(at, forKey: phrases[at].left / Self.slack) ?? -1 < at
+    }
+    if isOrdered { return Array(phrases.indices) }
+    let edges = columnEdges()
+    var order: [Int] = []
+    var columns = [[Int]](repeating: [], count: edges.count + 1)
+    for at in placed {
+      let column = edges.count { $0 <= phrases[at].left }
+      if cells.contains(at) || column < edges.count && phrases[at].right > edges[column] {
+        // A row or a wide line ends the columns above it.
+        order += columns.flatMap { $0 } + [at]
+        columns = columns.map { _ in [] }
+      } else {
+        columns[column].append(at)
+      }
+    }
+    return order + columns.flatMap { $0 } + phrases.indices.filter { !phrases[$0].isPlaced }
+  }
+
+  /// Returns where the columns of prose begin, except the first. A margin with headings is too
+  /// narrow to be a column.
+  private func columnEdges() -> [Int] {
+    let placed = phrases.filter(\.isPlaced)
+    guard var last = placed.map(\.left).min(), let right = placed.map(\.right).max() else {
+      return []
+    }
+    let narrowest = max(Self.slack, (right - last) * 3 / 10)
+    let lefts = placed.filter { $0.wordCount >= 4 }.map(\.left).sorted()
+    var edges: [Int] = []
+    for (left, next) in zip(lefts, lefts.dropFirst())
+    where next - left <= Self.slack && left - last >= narrowest {
+      edges.append(left - Self.slack)
+      last = left
+    }
+    return edges
   }
 
   /// Whether a phrase is a whole sentence, and so no question that the next cell answers.

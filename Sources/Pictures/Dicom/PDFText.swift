@@ -90,6 +90,11 @@ private enum DraftMarks {
     "compte", "rendu", "rapport", "statut", "informe", "estado",
   ]
 
+  /// The letters of each watermark, such as "draft report" or "non validé".
+  private static let watermarks: [String] =
+    marks.flatMap { mark in ["", "report", "copy", "befund"].map { mark + $0 } }
+    + denials.flatMap { denial in finals.map { denial + $0 } }
+
   /// Whether a line calls the document a draft, and none calls it final.
   static func areIn(_ lines: [String]) -> Bool {
     let statuses = lines.compactMap(status)
@@ -115,7 +120,7 @@ private enum DraftMarks {
   /// Removes the large or turned letters of a page if they spell a mark, and returns whether they
   /// do. The letters of a slanted word come one by one, and in any order.
   static func removeWatermark(from words: inout [PDFPiece]) -> Bool {
-    let heights = words.filter(\.isPlaced).map(\.height).sorted()
+    let heights = words.filter { $0.isPlaced && $0.text.count > 1 }.map(\.height).sorted()
     let usual = heights.isEmpty ? 0 : heights[(heights.count - 1) / 2]
     let tests: [(PDFPiece) -> Bool] = [
       { $0.height > 2 * usual }, { !$0.isPlaced }, { !$0.isPlaced || $0.height > 2 * usual },
@@ -125,8 +130,9 @@ private enum DraftMarks {
       let letters = words.filter(isStray).flatMap { $0.text.lowercased() }.filter(\.isLetter)
       guard !letters.isEmpty, letters.count <= 400 else { continue }
       let sorted = letters.sorted()
-      for mark in marks.flatMap({ [$0, $0 + "report"] }) + ["notfinal", "vorläufigerbefund"]
-      where sorted == String(repeating: mark, count: sorted.count / mark.count).sorted() {
+      for mark in watermarks
+      where sorted.count.isMultiple(of: mark.count)
+        && sorted == String(repeating: mark, count: sorted.count / mark.count).sorted() {
         words.removeAll(where: isStray)
         return true
       }

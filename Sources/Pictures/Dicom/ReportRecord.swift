@@ -72,7 +72,7 @@ public struct ReportRecord: Sendable, Equatable {
     let whole = text.printable(limit: room + 8)
     append(whole.printable(limit: room))
     if isPartial || whole.isEmpty || whole.utf8.count > room { self.isPartial = true }
-    if isDraft, status == nil { status = .preliminary }
+    if isDraft { status = .preliminary }
   }
 
   /// Returns the line of a question with its answer, or of a finding with its modifiers, such as
@@ -87,6 +87,16 @@ public struct ReportRecord: Sendable, Equatable {
   public static func line(cells: [String]) -> String {
     let filled = cells.filter { !$0.isEmpty }
     return filled.count == 2 ? line(filled[0], [filled[1]]) : filled.joined(separator: " | ")
+  }
+
+  /// Returns a line for each column of a table that has its findings in one row, and their answers
+  /// in the next. Returns nil for other rows.
+  static func lines(names: [String], above answers: [String]) -> String? {
+    guard names.count == answers.count, let first = answers.first, HL7Answer(first) != nil,
+      answers.dropFirst().contains(where: { HL7Answer($0) != nil }),
+      names.allSatisfy({ (1...80).contains($0.utf8.count) && HL7Answer($0) == nil })
+    else { return nil }
+    return zip(names, answers).map { line($0, [$1.isEmpty ? "n/a" : $1]) }.joined(separator: "\n")
   }
 }
 

@@ -21,6 +21,12 @@ import Testing
     #expect(record.outline.map(\.role) == [nil, .history, .findings, .impression])
   }
 
+  @Test func aWrappedSentenceStaysInItsSection() {
+    let record = ReportRecord("History: cough, evaluate for\npneumonia.\nThe lungs are clear.")
+    #expect(record.outline.map(\.role) == [.history, nil])
+    #expect(record.outline.last?.text == "The lungs are clear.")
+  }
+
   @Test func onlyAQuotationThatNoFinalReportHasIsMarked() {
     let reports = [
       Label(report: ReportRecord("Pneumothorax. Effusion.", status: .preliminary), id: "1"),

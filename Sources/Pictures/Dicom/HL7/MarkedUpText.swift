@@ -36,6 +36,8 @@ struct TextLines {
   private var open: [UInt8] = []
   /// The offset in ``open`` of the last line.
   private var lineStart = 0
+  /// The cells of the last row, and the offset of its line in ``finished``.
+  private var lastRow: (cells: [String], start: Int) = ([], 0)
 
   mutating func add(_ bytes: some Sequence<UInt8>) { open += bytes }
 
@@ -64,7 +66,10 @@ struct TextLines {
     endCell()
     while cells.last == "" { cells.removeLast() }
     let line: String
-    if cells.dropLast().contains(where: { $0.contains("\n") }) {
+    if let fields = ReportRecord.lines(names: lastRow.cells, above: cells) {
+      finished.removeSubrange(lastRow.start...)
+      line = fields
+    } else if cells.dropLast().contains(where: { $0.contains("\n") }) {
       // The table only arranges the page.
       line = cells.joined(separator: "\n")
     } else if cells.drop(while: \.isEmpty).contains("") {
@@ -73,6 +78,7 @@ struct TextLines {
     } else {
       line = ReportRecord.line(cells: cells)
     }
+    if !cells.isEmpty { lastRow = (cells, finished.count) }
     finished += line.utf8
     finished.append(10)
     cells = []

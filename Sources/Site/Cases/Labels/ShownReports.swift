@@ -85,6 +85,7 @@ extension ReportRecord {
     var outline: [Section] = []
     for section in sections {
       var open = section.role
+      var unfinished: SectionRole?
       for line in section.text.split(separator: "\n", omittingEmptySubsequences: false) {
         let start = line.prefix(80).prefix { $0 != ":" }
         var role = open
@@ -95,7 +96,11 @@ extension ReportRecord {
           // Findings may follow "Comparison: none." without a heading.
           let endsInLine = !found.statesFindings && line.utf8.count > start.utf8.count + 1
           open = endsInLine ? section.role : found
+        } else if line.first?.isLowercase == true {
+          // The sender may have wrapped the sentence.
+          role = unfinished ?? open
         }
+        unfinished = line.last == "." ? nil : role
         if let last = outline.indices.last, outline[last].role == role || line.isEmpty {
           outline[last].text += "\n" + line
         } else {

@@ -5,8 +5,8 @@ import SiteMessages
 
 extension Site {
   /// Returns a report whose PDF files the owner has turned into text. A file that cannot be read
-  /// makes the report partial, and one that calls itself a draft makes it preliminary unless the
-  /// message states a status.
+  /// makes the report partial, and one that calls itself a draft makes it preliminary, also in a
+  /// final result.
   package func readingDocuments(of report: ReportRecord) async throws -> ReportRecord {
     var read = report
     read.documents = []

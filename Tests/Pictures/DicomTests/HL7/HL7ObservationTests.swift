@@ -114,6 +114,10 @@ import Words
       "A\nCyst: absent\nTear | | X\nB"
     ),
     (
+      "A<table><tr><th>Cyst<th>Tear<th>Edema</tr><tr><td>absent<td>mild<td>no</table>B",
+      "A\nCyst: absent\nTear: mild\nEdema: no\nB"
+    ),
+    (
       #"{\rtf1\ansi{\fonttbl{\f0 Arial;}}{\*\generator X;}No \b effusion\b0\par Tear}"#,
       "No effusion\nTear"
     ),
