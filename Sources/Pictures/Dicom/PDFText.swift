@@ -132,7 +132,8 @@ private enum DraftMarks {
       let sorted = letters.sorted()
       for mark in watermarks
       where sorted.count.isMultiple(of: mark.count)
-        && sorted == String(repeating: mark, count: sorted.count / mark.count).sorted() {
+        && sorted == String(repeating: mark, count: sorted.count / mark.count).sorted()
+      {
         words.removeAll(where: isStray)
         return true
       }

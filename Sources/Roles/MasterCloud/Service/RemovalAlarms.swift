@@ -11,7 +11,8 @@ struct RemovalAlarms: Sendable {
   init(undoDays: Int, audit: (any AuditTrail)?) {
     removal = LossAlarm("mass removal", undoDays: undoDays, audit: audit)
     replacement = LossAlarm(
-      "mass replacement", undoDays: undoDays, audit: audit, bound: { Self.replacementBound(of: $0) })
+      "mass replacement", undoDays: undoDays, audit: audit, bound: { Self.replacementBound(of: $0) }
+    )
     fate = "and will be erased after \(undoDays) days"
   }
 
