@@ -35,13 +35,21 @@ extension PatientRegister {
       let former: PatientRecord? = draft.before(.patient(id)).value()
       if let lost = former?.aliases(missingIn: record), !lost.isEmpty {
         try await loadObjects(of: [id])
-        let strays = statements(in: objects(of: id)).filter { study in
+        let studies = statements(in: objects(of: id))
+        var strays = studies.filter { study in
           // An undo of a correction also brings the former files back.
           draft[study.witness.row].facts == draft.before(study.witness.row).facts
             && record.alias(fitting: study.alias) == nil
             && lost.contains { PatientMatch.fits($0, study.alias) }
         }
-        if !strays.isEmpty {
+        let endsMerge = former?.formerIDs != record.formerIDs
+        if !endsMerge, !strays.isEmpty, strays.count == studies.count, strays.splits.isEmpty {
+          // The PACS has corrected all studies since, so there is nobody to split them from.
+          try await read(&strays)
+          edit(id) { record in
+            for stray in strays.reversed() { record.add(stray.alias, isPresent: true) }
+          }
+        } else if !strays.isEmpty {
           let split = PatientDoubt(reason: .mixed, studyIDs: strays.map(\.study.bytes))
           edit(id) { record in
             record.propose(splits: [split])

@@ -81,6 +81,15 @@ import Testing
     }
   }
 
+  @Test func aMessageBehindAnUnusedOneInItsFrameIsNotAccepted() async throws {
+    try await Hospital.run(Hospital.hl7()) { hospital in
+      let both = Sample.header("ADT^A01", "1") + Sample.update("2", of: "P1")
+      #expect(try await hospital.send(messages: [both]) == ["AE 1"])
+      let status = try #require(hospital.gateway.status.messages)
+      #expect(status.turnedAway == 1 && status.unused.isEmpty)
+    }
+  }
+
   @Test func aFullSpoolAsksForTheMessageAgainAndLeavesRoomForPictures() async throws {
     try await Hospital.run(Hospital.hl7() + "\nspool_mib = 1") { hospital in
       hospital.change { $0.siteError = outage }

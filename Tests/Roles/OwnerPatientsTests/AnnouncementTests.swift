@@ -87,6 +87,15 @@ import Testing
     #expect(try await fixture.names(of: study) == ["100 Dorn^Anna", "100 Albers^Anna"])
   }
 
+  @Test func anUndoKeepsTheNameThatThePACSHasFollowed() async throws {
+    let study = try await fixture.study(1, of: .anna)
+    let reply = try await fixture.announce(.update(married))
+    try await fixture.study(1, of: married)
+    try await fixture.undo(reply.command)
+    #expect(try await fixture.names(of: study) == ["100 Conrad^Anna", "100 Albers^Anna"])
+    #expect(try await fixture.patient(study.studyID).record?.hasSeveralPeople == false)
+  }
+
   @Test func aNameThatChangesOftenKeepsTheOneInTheFiles() async throws {
     let study = try await fixture.study(1, of: .anna)
     let names = "bcdfghjklmnpqrstvwxz".map { "Al\($0)in^Anna" }

@@ -222,8 +222,11 @@ struct HL7Order {
     guard result.skipped.isEmpty, !(least...64).contains(result.accession.utf8.count) else {
       return
     }
-    throw HL7Error(
-      line: result.line, rule: "the accession number needs 1 to 64 bytes", code: .missingField)
+    let rule =
+      result.accession.isEmpty
+      ? "the order names no study; send its accession number in OBR-18"
+      : "the accession number may have 64 bytes"
+    throw HL7Error(line: result.line, rule: rule, code: .missingField)
   }
 
   private mutating func add(_ part: Part, isAddendum: Bool, corrects: Bool) throws(HL7Error) {

@@ -64,6 +64,11 @@ final class MessageIntake: Sendable {
     }
     if let defect = header.defect { return refused(defect) }
     guard header.kind != .unused else {
+      // An accepted frame is dropped, and with it a further message that the archive would use.
+      if case .whole(let bytes) = frame {
+        let message = await blocking { HL7Message(bytes) }
+        if case .malformed(let error) = message.content { return refused(error) }
+      }
       counters.withLock {
         let isListed = $0.unused[header.name] != nil || $0.unused.count < Self.maximumTypes
         $0.unused[isListed ? header.name : "other", default: 0] += 1

@@ -60,7 +60,7 @@ import Testing
   }
 
   @Test func aDocumentNeedsAStudyAndANotificationIsSkipped() {
-    #expect(read("T02", [15: ""]).rule.hasPrefix("the accession number"))
+    #expect(read("T02", [15: ""]).rule.hasPrefix("the order names no study"))
     #expect(read("T01", text: "").results.first?.skipped.contains("T02") == true)
   }
 }
