@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import MasterState
 import Messages
+import SiteMessages
 import SiteRules
 
 /// The rows of a site in a state that a restore has built.
@@ -35,6 +36,20 @@ struct StateRows: RowSource {
 
   func isHeld(_ series: SeriesID) throws -> Bool {
     try !state.holdTable(of: site).ids(under: series.bytes).isEmpty
+  }
+
+  /// Masters cannot read waiting messages, so an erasure that a restore repeats leaves them.
+  func hasErased(_ people: [PatientAlias], sinceMilliseconds time: UInt64) throws -> Bool {
+    let names = state.erasedNames(of: site)
+    func isErased(_ token: [UInt8]) throws -> Bool {
+      let entry = try names.entry(token)
+      return entry.erasure > 0 && entry.erasedAtMilliseconds >= time
+    }
+    return try people.contains { alias in
+      let own = naming.tokens(of: alias)
+      guard !own.id.isEmpty, try isErased(own.id) else { return false }
+      return try ([own.exact] + naming.tokens(ofPeopleLike: alias)).contains(where: isErased)
+    }
   }
 
   func text(ofReport label: Label) throws -> String { try walk.text(ofReport: label, at: site) }

@@ -126,6 +126,8 @@ struct SpoolSupport {
       patient = lineage.patient.bytes
       same = naming.tokens(ofSamePersonAs: alias)
       similar = naming.tokens(ofPeopleLike: alias)
+      // An HL7 message has no instance. It may be refused just because its name is wrong.
+      if stated.instanceUid.isEmpty { similar.append(naming.tokens(of: alias).id) }
     }
   }
 }

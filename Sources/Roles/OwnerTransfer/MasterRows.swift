@@ -3,6 +3,7 @@ import ImagePipeline
 import Messages
 import OwnerCore
 import RPC
+import SiteMessages
 import SiteRules
 
 /// The rows of the owner's site as the leader has them. It keeps nothing between two reads.
@@ -44,6 +45,9 @@ struct MasterRows: RowSource {
     let holds = try await draft.holds(under: [series.bytes])
     return !holds.isEmpty
   }
+
+  /// The owner deletes such messages as a part of each erasure.
+  func hasErased(_ people: [PatientAlias], sinceMilliseconds time: UInt64) -> Bool { false }
 
   func text(ofReport label: Label) async throws -> String {
     try await owner.text(ofReport: label, context)

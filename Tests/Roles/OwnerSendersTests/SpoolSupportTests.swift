@@ -95,6 +95,17 @@ import Testing
     #expect(answer.erased == [0] && answer.doubtful.isEmpty)
   }
 
+  @Test func aMessageWithHerIDAndAGarbledNameIsNamedInTheReceipt() async throws {
+    let order = try await erase(store(1, of: Self.her).patientID)
+    let messages = [Self.her.id, "another"].map {
+      SpooledInstance(
+        study: ListedStudy(patient: PatientAlias(id: $0, name: "Garbled^Name")),
+        arrivedAtMilliseconds: Self.orderedAt - 1)
+    }
+    let answer = try await ask(SpoolQuestion(instances: messages, erasures: [order]))
+    #expect(answer.erased.isEmpty && answer.doubtful == [0])
+  }
+
   @Test(arguments: 0..<3) func aNarrowerErasureLeavesHerOtherObjects(level: Int) async throws {
     let stored = try await store(1, of: Self.her)
     let order = try await erase([stored.studyID, stored.seriesID, stored.fileID][level])

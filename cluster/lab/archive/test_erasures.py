@@ -96,6 +96,25 @@ def test_restore_before_keeps_an_erasure_unless_the_operator_names_it(lab):
     assert "erased" in site.upload(site.erased)["remark"]
 
 
+def test_restored_files_lack_the_waiting_messages_of_an_erased_patient(lab):
+    site = Site(lab)
+    header = "MSH|^~\\&|||||20260302||"
+    results = [
+        f"{header}ORU^R01|1|P|2.5\rPID|||{one.PatientID}\rOBR|1||W{text}\rOBX|1|TX|x||{text}.\r"
+        for one, text in [(site.erased, "Osteoma"), (site.kept, "Lipoma")]
+    ]
+    (path := lab.folder() / "results.hl7").write_text("".join(results))
+    site.cluster.command("label", "--import", path)
+    time.sleep(1.5)
+    before = int(1000 * time.time())
+    time.sleep(1.5)
+    site.decide()
+    site.cluster.dev("down")
+    site.restore("--files", out := lab.folder(), "--before", before, roles="")
+    attachments = (out / "main/attachments.csv").read_text()
+    assert "Lipoma" in attachments and "Osteoma" not in attachments
+
+
 @pytest.mark.parametrize("roles", ["kce master", "master"])
 def test_an_undone_erasure_is_not_repeated(lab, roles):
     site = Site(lab)

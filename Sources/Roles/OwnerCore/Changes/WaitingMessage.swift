@@ -16,13 +16,10 @@ package struct WaitingEntry {
   /// The aliases that the row has beside the content.
   var aliases: [PatientAlias] = []
 
-  /// The most Patient IDs of one result that find it.
-  private static let maximumIDs = 16
-
   package init(merge: [UInt8], people: [PatientAlias]) {
     content = merge
     isMerge = true
-    aliases = Array(people.prefix(2 * Self.maximumIDs))
+    aliases = Array(people.prefix(2 * LabelChange.maximumPatientIDs))
   }
 
   package init(result: LabelChange) {
@@ -32,17 +29,7 @@ package struct WaitingEntry {
   }
 
   /// Every way in which the message names a patient, the latest last.
-  package var people: [PatientAlias] {
-    guard !isMerge else { return aliases }
-    let target = change.target ?? SubjectTarget()
-    let described = target.described ?? PatientDescription()
-    let stated = target.patientIDs.prefix(Self.maximumIDs).enumerated().map { index, id in
-      PatientAlias(
-        issuer: described.issuers.dropFirst(index).first ?? "", id: id,
-        birthDate: described.birthDate, name: described.name, sex: described.sex)
-    }
-    return stated + change.laterAliases.suffix(Self.maximumIDs)
-  }
+  package var people: [PatientAlias] { isMerge ? aliases : change.people }
 
   /// The bytes that are equal for a message and its resend.
   var identity: [UInt8] {

@@ -206,38 +206,3 @@ extension ErasedName {
   /// The day of the order in the westernmost time zone. Study Dates are local.
   package var westernDay: Int { (Int(erasedAtMilliseconds) - 43_200_000) / 86_400_000 }
 }
-
-extension SiteNaming {
-  /// Returns the tokens that an erasure keeps of an alias. One has its id and name alone, because a
-  /// later file may state another birth date or none.
-  package func erasedTokens(of alias: PatientAlias) -> [[UInt8]] {
-    let named = PatientAlias(id: alias.id, name: alias.name)
-    let own = tokens(of: alias).all
-    return own.isEmpty || PatientTraits(named).nameKey.isEmpty
-      ? own : own + [tokens(of: named).person]
-  }
-
-  /// Returns the token of an erased patient with the same id, birth date and name, of whom either
-  /// side lacks the issuer. A PACS adds the issuer to some copies only.
-  package func tokens(ofSamePersonAs alias: PatientAlias) -> [[UInt8]] {
-    let traits = PatientTraits(alias)
-    if traits.birthDate.isEmpty || traits.nameKey.isEmpty { return [] }
-    let bare = tokens(of: PatientAlias(id: alias.id, birthDate: alias.birthDate, name: alias.name))
-    return [traits.issuerKey.isEmpty ? bare.person : bare.exact]
-  }
-
-  /// Returns tokens of which an erased patient has one if nothing shows that the alias is of
-  /// another person: the name or the birth date is equal, or none can be compared.
-  package func tokens(ofPeopleLike alias: PatientAlias) -> [[UInt8]] {
-    let traits = PatientTraits(alias)
-    let bare = tokens(of: PatientAlias(id: alias.id))
-    var similar = [bare.person]
-    if !traits.birthDate.isEmpty { similar.append(tokens(of: alias).idAndBirth) }
-    if !traits.nameKey.isEmpty {
-      similar.append(tokens(of: PatientAlias(id: alias.id, name: alias.name)).person)
-    } else {
-      similar.append(traits.birthDate.isEmpty ? bare.id : bare.idAndBirth)
-    }
-    return similar
-  }
-}

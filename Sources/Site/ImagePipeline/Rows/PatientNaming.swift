@@ -51,3 +51,56 @@ extension CaseView {
       && record.alias(fitting: PatientAlias(id: stated.id, of: files.dicom)) == nil
   }
 }
+
+/// The tokens of erased patients (docs/design/archive.md#tombstones).
+extension SiteNaming {
+  /// Returns the tokens that an erasure keeps of an alias. One has its id and name alone, because a
+  /// later file may state another birth date or none.
+  package func erasedTokens(of alias: PatientAlias) -> [[UInt8]] {
+    let named = PatientAlias(id: alias.id, name: alias.name)
+    let own = tokens(of: alias).all
+    return own.isEmpty || PatientTraits(named).nameKey.isEmpty
+      ? own : own + [tokens(of: named).person]
+  }
+
+  /// Returns the token of an erased patient with the same id, birth date and name, of whom either
+  /// side lacks the issuer. A PACS adds the issuer to some copies only.
+  package func tokens(ofSamePersonAs alias: PatientAlias) -> [[UInt8]] {
+    let traits = PatientTraits(alias)
+    if traits.birthDate.isEmpty || traits.nameKey.isEmpty { return [] }
+    let bare = tokens(of: PatientAlias(id: alias.id, birthDate: alias.birthDate, name: alias.name))
+    return [traits.issuerKey.isEmpty ? bare.person : bare.exact]
+  }
+
+  /// Returns tokens of which an erased patient has one if nothing shows that the alias is of
+  /// another person: the name or the birth date is equal, or none can be compared.
+  package func tokens(ofPeopleLike alias: PatientAlias) -> [[UInt8]] {
+    let traits = PatientTraits(alias)
+    let bare = tokens(of: PatientAlias(id: alias.id))
+    var similar = [bare.person]
+    if !traits.birthDate.isEmpty { similar.append(tokens(of: alias).idAndBirth) }
+    if !traits.nameKey.isEmpty {
+      similar.append(tokens(of: PatientAlias(id: alias.id, name: alias.name)).person)
+    } else {
+      similar.append(traits.birthDate.isEmpty ? bare.id : bare.idAndBirth)
+    }
+    return similar
+  }
+}
+
+extension LabelChange {
+  /// The most Patient IDs of one result that find it.
+  package static let maximumPatientIDs = 16
+
+  /// Every way in which a result names its patient, the latest last.
+  package var people: [PatientAlias] {
+    let described = target?.described ?? PatientDescription()
+    let ids = (target?.patientIDs ?? []).prefix(Self.maximumPatientIDs)
+    let stated = ids.enumerated().map { index, id in
+      PatientAlias(
+        issuer: described.issuers.dropFirst(index).first ?? "", id: id,
+        birthDate: described.birthDate, name: described.name, sex: described.sex)
+    }
+    return stated + laterAliases.suffix(Self.maximumPatientIDs)
+  }
+}

@@ -22,6 +22,10 @@ package protocol RowSource {
   /// Returns whether a legal hold covers the files of a series.
   func isHeld(_ series: SeriesID) async throws -> Bool
 
+  /// Returns whether an erasure has taken one of the people of a waiting message that is still
+  /// stored.
+  func hasErased(_ people: [PatientAlias], sinceMilliseconds time: UInt64) throws -> Bool
+
   /// Returns the whole text of a label that has only the beginning of its report.
   func text(ofReport label: Label) async throws -> String
 }
@@ -98,6 +102,9 @@ package struct SiteAttachments {
       change.laterAliases = (change.laterAliases + all.flatMap(\.people)).suffix(16)
       change.hasWaited = true
       parts[part.key] = nil
+      if try source.hasErased(change.people, sinceMilliseconds: part.receivedAtMilliseconds) {
+        return
+      }
       let result = CarriedResult(
         change: change, receivedAtMilliseconds: part.receivedAtMilliseconds,
         position: part.position)
@@ -116,9 +123,9 @@ package struct SiteAttachments {
     }
     // A merge fits into one part.
     try await forEach(WaitingPart.self) { part, _ in
-      guard part.isMerge, let merge = try? WaitingAnnouncement(decoding: part.change) else {
-        return
-      }
+      guard part.isMerge, let merge = try? WaitingAnnouncement(decoding: part.change),
+        try !source.hasErased(part.people, sinceMilliseconds: part.receivedAtMilliseconds)
+      else { return }
       try await add(.waitingMerge(merge))
     }
   }
