@@ -44,6 +44,12 @@ private func digest(_ study: UInt8) -> [UInt8] { Array(repeating: study, count: 
     }
   }
 
+  @Test func waitingMergesAreNotCountedAsReports() {
+    let all = [WaitingReport(), WaitingReport(isMerge: true)]
+    #expect(WaitingSheet.summary(of: all) == "1 report and 1 merge waiting")
+    #expect(WaitingSheet.summary(of: []) == "0 reports waiting")
+  }
+
   @Test func aMergedPersonHasOneFolderAndThePresentPatientID() throws {
     let record = PatientRecord(aliases: [anna, emergency])
     let found = try rows(of: [

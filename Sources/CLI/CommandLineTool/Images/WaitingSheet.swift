@@ -26,13 +26,19 @@ struct WaitingSheet {
       ])
     }
     if !reports.isEmpty { output.print(table.withoutEmptyColumns) }
-    output.print("\(Units.count(reports.count, "report")) waiting")
+    output.print(Self.summary(of: reports))
     if reports.contains(where: { $0.expiresAtMilliseconds == 0 }) {
       output.print(
         "a report that does not fit is delivered once its patient is corrected or merged;")
       output.print("'sfmedir label --waiting --drop ID' drops one that is wrong")
     }
     return .success
+  }
+
+  static func summary(of all: [WaitingReport]) -> String {
+    let merges = all.count { $0.isMerge }
+    let reports = Units.count(all.count - merges, "report")
+    return reports + (merges == 0 ? "" : " and \(Units.count(merges, "merge"))") + " waiting"
   }
 
   func drop(_ prefixes: [IDPrefix]) async throws -> ExitStatus {
