@@ -8,6 +8,8 @@ import SiteMessages
 import TestScheduling
 import Testing
 
+@testable import CommandLineTool
+
 private func patientID(_ number: UInt8) -> [UInt8] { PatientID(marking: sha256([number])).bytes }
 private func studyID(_ number: UInt8) -> [UInt8] { StudyID(marking: sha256([number])).bytes }
 private let command = CommandID(marking: sha256([]))
