@@ -214,9 +214,8 @@ class Archive:
         """Sets labels from a table, a CSV file, a workbook or HL7 messages, as `label --import`.
 
         A column names the target: path, id, file_id, uid, accession, or patient_id with study_date.
-        The columns level, frame and box are optional, and the others are labels. Several rows of a
-        target, or a list in a cell, give a key several values. A wrong row raises, and no row is
-        imported. An HL7 message fails alone, with a warning; it raises if no other one is imported.
+        All others but level, frame and box are labels. Several rows or a list give several values.
+        A wrong row raises and imports nothing. A wrong HL7 message warns, or raises if all fail.
         Returns what each target covers, and its status. `dry_run` changes nothing.
         """
         content, params = content_of(labels), as_query({}, encoding=encoding, sheet=sheet)

@@ -82,7 +82,8 @@ struct Answers {
 
   private func kind(of words: Range<Int>) -> Cell.Kind {
     guard words.count <= Self.answerWords else { return .name }
-    let (first, end) = (words.lowerBound, words.upperBound)
+    let first = words.lowerBound
+    let end = words.upperBound
     if passage.phrase(at: first, before: end, in: [.presence])?.end == end,
       passage.gaps[end].contains(.colon)
     {

@@ -23,7 +23,11 @@ struct PDFPiece {
     guard fields.count == count + 1 else { return nil }
     text = Self.bullets.contains(fields[count]) ? "•" : fields[count]
     let edges = fields[1..<count].compactMap { Int32($0) }.map { Int($0) }
-    if edges.count == 4 { (left, top, right, bottom) = (edges[0], edges[1], edges[2], edges[3]) }
+    guard edges.count == 4 else { return }
+    left = edges[0]
+    top = edges[1]
+    right = edges[2]
+    bottom = edges[3]
   }
 
   func isLevel(with other: PDFPiece) -> Bool {

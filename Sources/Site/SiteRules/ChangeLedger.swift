@@ -60,15 +60,18 @@ extension ChangeAccount {
 
   /// The part of today's routine work that makes room for changes.
   private var creditedRoutine: UInt64 {
-    min(today?.routine ?? 0, usual.map { Self.backlogDays * $0.routine } ?? Self.firstRoutine)
+    let backlog = Self.backlogDays * expectedRoutine
+    return min(today?.routine ?? 0, usual == nil ? max(backlog, Self.firstRoutine) : backlog)
   }
+
+  /// The routine work of a usual day or, until that is learned, of the busiest past day.
+  private var expectedRoutine: UInt64 { usual?.routine ?? days.map(\.routine).max() ?? 0 }
 
   /// Returns the number of today's changes at which the alarm is raised.
   package func bound(of kind: CountedChange) -> UInt64 {
     let allowance = min(kind.firstAllowance, usual.map { Self.backlogDays * $0[kind] } ?? .max)
     // A day's changes may come before its routine work.
-    let expected = usual?.routine ?? days.map(\.routine).max() ?? 0
-    let routine = max(creditedRoutine, expected)
+    let routine = max(creditedRoutine, expectedRoutine)
     return Self.floor + max(allowance, routine * kind.percentOfRoutine / 100)
   }
 

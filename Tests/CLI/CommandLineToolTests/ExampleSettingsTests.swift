@@ -20,7 +20,7 @@ import Testing
   /// Keys with their tables, such as "audit.enabled". A key of several daemons counts once.
   private func settingsOfExamples() throws -> Set<String> {
     let folder = "\(root)/cluster/config"
-    let tableLine = /#?\[+([a-z_.]+)\]/
+    let tableLine = /#?\[+([a-z0-9_.]+)\]/
     let settingLine = /#?([a-z0-9_]+) =/
     var settings: Set<String> = []
     for name in try FileManager.default.contentsOfDirectory(atPath: folder)

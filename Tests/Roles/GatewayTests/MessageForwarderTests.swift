@@ -169,8 +169,9 @@ import Testing
   }
 
   @Test func aMessageInAWrongCharacterSetIsKeptUntilTheSettingIsRight() async throws {
-    try await Hospital.run(Hospital.hl7(more: ", character_set = 'ASCII'")) { hospital in
+    try await Hospital.run(Hospital.hl7()) { hospital in
       let message = Sample.result("1", of: "P1", text: "Kein Erguss, Zwerchfell unauffällig.")
+        .replacing("|P|2.5", with: "|P|2.5||||||8859/1")
       #expect(try await hospital.send(messages: [message]) == ["AA 1"])
       #expect(await applied(at: hospital) == [])
       #expect(status(of: hospital).refusedCount == 1)

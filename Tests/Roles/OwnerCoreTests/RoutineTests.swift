@@ -110,9 +110,9 @@ import Testing
     }
     let undone = try await fixture.undo(ChangeSelection(person: "pacs-1:adt"))
     #expect(undone.entries.allSatisfy { $0.obstacle.isEmpty })
-    let listed = try await fixture.listed()
+    let listed = try await fixture.pages(.init(withStoredLabels: true)).flatMap { $0 }
     #expect(Set(listed.map(\.patientID)) == original)
-    #expect(listed.allSatisfy { $0.patient?.aliases.map(\.name) == ["Albers^Anna"] })
+    for file in listed { #expect(file.patient?.aliases.map(\.name) == ["Albers^Anna"]) }
   }
 
   @Test func aWaitingMergeBelongsToItsSenderWhenThePicturesCome() async throws {

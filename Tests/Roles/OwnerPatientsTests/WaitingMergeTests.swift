@@ -111,7 +111,8 @@ import Testing
     let married = Person.anna.with([.patientName: "Conrad^Anna"])
     try await fixture.announce(
       .update(.anna, at: 5), .update(married, at: 5), .merge("ER-0815", into: .bernd))
-    let record = try #require(await fixture.listed().first?.patient)
+    let exported = try await fixture.pages(.init(withStoredLabels: true))
+    let record = try #require(exported.first?.first?.patient)
     let file = sha256(slice(1, Person.anna.with([.studyUID: "1.8.1", .accession: "A1"])).file())
     var items = try await fixture.called(by: [.uploader, .admin], "ada").client
       .replies(ImageOwnerMethods.exportAttachments, Empty()).flatMap(\.items)

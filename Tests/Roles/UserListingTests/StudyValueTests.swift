@@ -90,8 +90,11 @@ import UserTestSupport
 
   @Test func aSeriesThatLeavesAloneHasTheShiftedDateOfItsStudy() async throws {
     let fixture = try UserFixture()
-    let dated = try await fixture.store(pictures())
-    let undated = try await fixture.store(scan(2, patient: 1, [.seriesUID: "1.7", .studyDate: ""]))
+    // A head would stay at the site.
+    let dated = try await fixture.store(
+      scan(1, patient: 1, [.bodyPart: "KNEE", .studyDate: "20240301", .accession: "A1"]))
+    let undated = try await fixture.store(
+      scan(2, patient: 1, [.bodyPart: "KNEE", .seriesUID: "1.7", .studyDate: ""]))
     var rows: [DicomAttributes] = []
     for id in [dated, undated] {
       var request = ListSeriesRequest(withFiles: true, ids: [id.bytes])
