@@ -91,10 +91,16 @@ import UserTestSupport
   @Test func aSeriesThatLeavesAloneHasTheShiftedDateOfItsStudy() async throws {
     let fixture = try UserFixture()
     // A head would stay at the site.
-    let dated = try await fixture.store(
-      scan(1, patient: 1, [.bodyPart: "KNEE", .studyDate: "20240301", .accession: "A1"]))
-    let undated = try await fixture.store(
-      scan(2, patient: 1, [.bodyPart: "KNEE", .seriesUID: "1.7", .studyDate: ""]))
+    func knee(_ index: Int, date: String, accession: String) throws -> [UInt8] {
+      try scan(
+        index, patient: 1,
+        [
+          .bodyPart: "KNEE", .seriesDescription: "", .seriesUID: "1.7.\(index)", .studyDate: date,
+          .accession: accession,
+        ])
+    }
+    let dated = try await fixture.store(knee(1, date: "20240301", accession: "A1"))
+    let undated = try await fixture.store(knee(2, date: "", accession: ""))
     var rows: [DicomAttributes] = []
     for id in [dated, undated] {
       var request = ListSeriesRequest(withFiles: true, ids: [id.bytes])
