@@ -16,8 +16,12 @@ extension PatientRecord: TypedValue {
     let isBegun = after.formerIDs.isEmpty && after.confirmed.count <= 1
     if before == nil, isBegun, ![.identify, .undo].contains(action) { return nil }
     let before = before ?? Self()
+    let changed = changedValues(from: before, to: after)
+    // Other values under the same Patient ID are no news about ids.
+    let stayingID = changed.isEmpty ? nil : before.aliases.first?.id
     func ids(_ aliases: [PatientAlias]) -> String {
-      aliases.map { $0.id.isEmpty ? "(no id)" : $0.id }.joined(separator: ", ")
+      aliases.filter { $0.id != stayingID || $0.id != after.aliases.first?.id }
+        .map { $0.id.isEmpty ? "(no id)" : $0.id }.joined(separator: ", ")
     }
     let lists = [
       ("got the studies of", short(after.formerIDs.without(before.formerIDs))),
@@ -27,12 +31,24 @@ extension PatientRecord: TypedValue {
       ("is not", short(after.strangers.without(before.strangers))),
       ("may again be", short(before.strangers.without(after.strangers))),
     ]
-    var parts = lists.filter { !$1.isEmpty }.map { "\($0) \($1)" }
+    var parts = changed + lists.filter { !$1.isEmpty }.map { "\($0) \($1)" }
     if before.hasSeveralPeople != after.hasSeveralPeople, [.identify, .undo].contains(action) {
       parts.append(after.hasSeveralPeople ? "may be several people" : "is one person")
     }
     parts += announcedChanges(from: before, to: after)
     return parts.isEmpty ? nil : parts.joined(separator: "; ")
+  }
+
+  /// Says which present values have changed. It quotes none: the history names no person.
+  private static func changedValues(from before: Self, to after: Self) -> [String] {
+    guard let old = before.confirmed.first, let new = after.confirmed.first,
+      new.isAnnounced || before.formerIDs == after.formerIDs,
+      old.isAnnounced || new.isAnnounced || !PatientMatch.fits(old, new)
+    else { return [] }
+    let fields: [(String, KeyPath<PatientAlias, String>)] = [
+      ("name", \.name), ("birth date", \.birthDate), ("sex", \.sex),
+    ]
+    return fields.filter { old[keyPath: $0.1] != new[keyPath: $0.1] }.map { "the \($0.0) changed" }
   }
 
   private static func announcedChanges(from before: Self, to after: Self) -> [String] {

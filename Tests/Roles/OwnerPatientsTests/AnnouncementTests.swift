@@ -73,6 +73,37 @@ import Testing
     #expect(try await fixture.names(of: study) == ["100 Albers^Anna"])
   }
 
+  @Test func anOldAnnouncementLeavesWhatThePACSHasCorrectedSince() async throws {
+    try await fixture.study(1, of: .anna)
+    let study = try await fixture.study(1, of: married)
+    try await fixture.announce(.update(.anna.with([.sex: "O"])))
+    let present = try await fixture.patient(study.studyID).record?.aliases.first
+    #expect(present?.name == "Conrad^Anna" && present?.sex == "O")
+
+    // The sender's clock may show a local time.
+    var recent = PatientAnnouncement.update(.anna)
+    recent.happenedAtMilliseconds = Runtime.clock.wallMilliseconds() - 8 * 3_600_000
+    try await fixture.announce(recent)
+    #expect(try await fixture.names(of: study).first == "100 Albers^Anna")
+  }
+
+  @Test func theHistorySaysWhichValueHasChangedAndQuotesNone() async throws {
+    try await fixture.study(1, of: .anna)
+    let reply = try await fixture.announce(.update(married))
+    let changes = try await fixture.history(.init(commandDigits: reply.command.hex)).map(\.change)
+    #expect(changes.contains("the name changed; has the values that were announced"))
+  }
+
+  @Test func aBatchGoesOnInOrderAfterEachNewID() async throws {
+    let study = try await fixture.study(1, of: .anna)
+    let reply = try await fixture.announce(
+      .renumber("100", to: .anna.with([.patientID: "101"])), .update(.bernd), .update(.bernd),
+      .update(.bernd), .renumber("101", to: .anna.with([.patientID: "102"]), at: 2),
+      .update(married.with([.patientID: "102"]), at: 3))
+    #expect(reply.results == [.applied, .ignored, .ignored, .ignored, .applied, .applied])
+    #expect(try await fixture.names(of: study).first == "102 Conrad^Anna")
+  }
+
   @Test func aTimeInTheFutureBlocksNoLaterAnnouncement() async throws {
     let study = try await fixture.study(1, of: .anna)
     try await fixture.announce(.update(married, at: 9_000_000_000), .update(.anna, at: 2))

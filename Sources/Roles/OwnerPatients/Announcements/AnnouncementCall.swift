@@ -20,8 +20,7 @@ struct AnnouncementCall {
   /// The announcements, each in its usable form or as its refusal.
   private var items: [Result<PatientAnnouncement, RPCError>]
 
-  /// The most announcements about stored patients in one commit. It is also how far the lookup of
-  /// a further commit reads ahead.
+  /// The most announcements about stored patients in one commit.
   private static let changesAtOnce = 100
 
   static func answer(
@@ -39,9 +38,13 @@ struct AnnouncementCall {
         Result { () throws(RPCError) in try stated.checked(at: now) }
       })
     var reply = AnnouncementReply(command: isPreview ? [] : call.committer.command.id.bytes)
+    var count = call.items.count
     while reply.outcomes.count < call.items.count {
       do {
-        let (outcomes, undoDays) = try await call.commitPart(from: reply.outcomes.count)
+        let (outcomes, undoDays) = try await call.commit(count, from: reply.outcomes.count)
+        // A commit may end after one announcement. Reading further ahead than twice the last
+        // commit would look up the same patients again and again.
+        count = 2 * outcomes.count
         reply.outcomes += outcomes
         reply.undoDays = max(reply.undoDays, undoDays)
         if isPreview { continue }
@@ -51,15 +54,17 @@ struct AnnouncementCall {
         context.audit(files: changed.flatMap(\.patientIDs))
       } catch let spoiled as SpoiledDraft {
         call.items[spoiled.index] = .failure(spoiled.refusal)
+        count = spoiled.index + 1 - reply.outcomes.count
       }
     }
     return reply
   }
 
-  /// Applies the next announcements in one commit. Returns their outcomes, and `undo_days`.
-  private func commitPart(from first: Int) async throws -> ([AnnouncementOutcome], UInt32) {
-    let count = first == 0 ? items.count : Self.changesAtOnce
-    let part = items[first...].prefix(count)
+  /// Applies up to `count` announcements in one commit. Returns their outcomes, and `undo_days`.
+  private func commit(_ count: Int, from first: Int) async throws -> ([AnnouncementOutcome], UInt32)
+  {
+    // A preview commits nothing, so all its announcements need one draft.
+    let part = items[first...].prefix(isPreview ? items.count : count)
     return try await committer.attempting { draft in
       draft.importID = ticket.id
       let outcomes = try await plan(part, in: draft)

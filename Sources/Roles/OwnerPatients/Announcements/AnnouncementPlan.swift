@@ -18,6 +18,8 @@ struct AnnouncementPlan {
   private let valuesAt: UInt64
   /// Whether the announcement has waited. Files under the surviving id may then be newer.
   private let hasWaited: Bool
+  /// How much earlier than its event a time may seem: one without a zone counts as UTC.
+  private static let zoneLag = Duration.hours(12)
   private var draft: Draft { register.draft }
   private var room: WaitingRoom { WaitingRoom(draft) }
 
@@ -106,9 +108,33 @@ struct AnnouncementPlan {
   }
 
   /// Returns the values that the patient with the surviving id gets.
-  private func values(of survivor: AnnouncedPatient) -> PatientAlias {
-    let stays = hasWaited || isOutdated(for: survivor)
-    return stays ? survivor.present : announcement.applied(to: survivor.present)
+  private func values(of survivor: AnnouncedPatient) async throws -> PatientAlias {
+    hasWaited ? survivor.present : try await announcedValues(of: survivor)
+  }
+
+  /// Returns the announced values, except those that a later announcement has stated, or that the
+  /// PACS has clearly corrected later. The other values of a delayed message may still be news.
+  private func announcedValues(of patient: AnnouncedPatient) async throws -> PatientAlias {
+    let present = patient.present
+    if isOutdated(for: patient) { return present }
+    var new = announcement.applied(to: present)
+    let latest = valuesAt + Self.zoneLag.wholeMilliseconds
+    guard valuesAt > 0, new != present,
+      draft.before(.patient(patient.id)).writtenAt.milliseconds > latest
+    else { return new }
+    try await register.loadObjects(of: [patient.id])
+    let objects = register.objects(of: patient.id)
+    let fields: [WritableKeyPath<PatientAlias, String>] = [\.name, \.birthDate, \.sex]
+    for field in fields {
+      func agrees(_ object: FoundObject) -> Bool {
+        PatientAlias(id: "", of: object.common.dicom)[keyPath: field] == present[keyPath: field]
+      }
+      guard let since = objects.filter(agrees).map(\.record.storedAtMilliseconds).min(),
+        since > latest, objects.contains(where: { $0.view?.hidden.isEmpty == false && !agrees($0) })
+      else { continue }
+      new[keyPath: field] = present[keyPath: field]
+    }
+    return new
   }
 
   /// Gives the patient the announced values, and a former id that has no pictures yet.
@@ -118,7 +144,7 @@ struct AnnouncementPlan {
     if number == nil, isOutdated(for: patient) {
       return AnnouncementOutcome(result: .unchanged, remark: "a later change has been announced")
     }
-    let new = values(of: patient)
+    let new = try await values(of: patient)
     let former = number.map { patient.alias(new, under: $0) }
     if let reason = announcement.doubt(about: patient.present) {
       let announced = announcement.applied(to: patient.present)
@@ -148,7 +174,7 @@ struct AnnouncementPlan {
     let isMain = patient.number == announcement.formerNumbers[0]
     let number = numbers.first { !isMain && $0.issuer == patient.number.issuer } ?? numbers[0]
     let isOutdated = isOutdated(for: patient)
-    let values = isOutdated ? patient.present : announcement.applied(to: patient.present)
+    let values = try await announcedValues(of: patient)
     let new = patient.alias(values, under: number)
     let isKnown = register[patient.id]?.patientIDs.contains(new.id) == true
     if !isKnown, try await isErased(new) {
@@ -182,10 +208,11 @@ struct AnnouncementPlan {
       return Self.doubted
     }
     try await register.loadObjects(of: [former.id, survivor.id])
+    let new = try await values(of: survivor)
     try await PatientMerge(register: register, studiesAtOnce: PatientRegister.studiesAtOnce)
       .merge(former.id, into: survivor.id)
     draft.patients.rewritten.insert(former.id)
-    _ = try await give(values(of: survivor), former: nil, to: survivor)
+    _ = try await give(new, former: nil, to: survivor)
     return AnnouncementOutcome(result: .applied)
   }
 
