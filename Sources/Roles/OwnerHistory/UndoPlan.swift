@@ -94,7 +94,9 @@ struct UndoPlan {
       if digest?.isEmpty == true { return plan.report }
       let changes = draft.changes
       guard digest == nil || digest == reply.plan || changes.isEmpty else {
-        throw RPCError(.failedPrecondition, "more has changed since the plan was shown; try again")
+        throw RPCError(
+          .invalidArgument,
+          "further changes came after the plan was shown; run the undo again to see the new plan")
       }
       let ids = changes.filter { [.series, .object].contains($0.name.kind) }
         .map { $0.name.kind == .series ? $0.name.id : $0.facts.parent }

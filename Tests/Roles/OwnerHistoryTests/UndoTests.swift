@@ -169,7 +169,7 @@ import Testing
     try await bob.label(series, ["b": "2"])
     #expect(
       await refusalOf { _ = try await fixture.undo(.init(person: "bob"), plan: shown.plan) }?.code
-        == .failedPrecondition)
+        == .invalidArgument)
     #expect(await refusalOf { try await fixture.undo(ChangeSelection()) }?.code == .invalidArgument)
     #expect(try await Set(fixture.labels()) == ["diagnosis=glioma a=1 b=2"])
   }
