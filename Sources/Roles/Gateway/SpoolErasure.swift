@@ -159,19 +159,21 @@ extension HL7Message {
   /// Returns the patients and studies of each result or change, as the owner compares them with its
   /// tombstones. Returns none if the message is too broken to tell whom it concerns.
   fileprivate func subjects(arrivedAt milliseconds: UInt64) -> [[SpooledInstance]] {
-    func names(of patient: HL7Patient, study uid: String = "") -> [SpooledInstance] {
+    func names(of patient: HL7Patient, in result: HL7Result? = nil) -> [SpooledInstance] {
       func cut(_ value: String) -> String { value.shortened(toBytes: 400) }
       return zip(patient.ids.isEmpty ? [""] : patient.ids, patient.issuers + [""]).map {
         let alias = PatientAlias(
           issuer: cut($1), id: cut($0), birthDate: cut(patient.birthDate), name: cut(patient.name))
         return SpooledInstance(
-          study: ListedStudy(studyUid: cut(uid), patient: alias),
+          study: ListedStudy(
+            studyUid: cut(result?.studyUID ?? ""), patient: alias,
+            accession: cut(result?.accession ?? "")),
           arrivedAtMilliseconds: milliseconds)
       }
     }
     switch content {
     case .results(let results):
-      return results.map { names(of: $0.patient, study: $0.studyUID) }
+      return results.map { names(of: $0.patient, in: $0) }
     case .changes(let changes):
       return changes.map { change in
         guard let stated = change.former else { return names(of: change.patient) }

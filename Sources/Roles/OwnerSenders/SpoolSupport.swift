@@ -34,8 +34,9 @@ struct SpoolSupport {
 
     let cases = question.instances.map { Names($0, draft.naming) }
     draft.erased.ask(for: cases.flatMap { $0.places + $0.same + $0.similar + [$0.exact] })
+    draft.erased.ask(for: cases.map(\.accession))
     try await draft.load(
-      cases.flatMap { [$0.study, $0.instance] }, .samples, typed: cases.map(\.exact))
+      cases.flatMap { [$0.study, $0.instance, $0.accession] }, .samples, typed: cases.map(\.exact))
     for (index, names) in zip(UInt32(0)..., cases) {
       switch fate(of: names) {
       case .erased: answer.erased.append(index)
@@ -67,6 +68,12 @@ struct SpoolSupport {
       return namesAnother ? .doubtful : .erased
     }
 
+    // Accession numbers are given out again, so only the person shows that it is the erased study.
+    let isAccessionErased =
+      order(covering: [names.accession], of: names) != nil
+      && draft.found.objects(named: names.accession).isEmpty
+    if isAccessionErased { return names.isNameless || similar != nil ? .erased : .doubtful }
+
     let hasStudy = !draft.found.objects(named: names.study).isEmpty
     guard let order = similar, !(isStored && hasStudy) else { return .kept }
     let time = ErasedName(erasedAtMilliseconds: order.orderedAtMilliseconds)
@@ -95,6 +102,9 @@ struct SpoolSupport {
   private struct Names {
     var study: [UInt8] = []
     let instance: [UInt8]
+    /// The token of the accession number in an HL7 result.
+    let accession: [UInt8]
+    let isNameless: Bool
     /// The study, the series and the instance.
     var places: [[UInt8]]
     /// The id that the patient has at level 1.
@@ -110,6 +120,8 @@ struct SpoolSupport {
       let listed = stated.study ?? ListedStudy()
       let alias = listed.patient ?? PatientAlias()
       instance = naming.token(.instance, stated.instanceUid)
+      accession = naming.token(.accession, stated.instanceUid.isEmpty ? listed.accession : "")
+      isNameless = [alias.id, alias.name, alias.birthDate].allSatisfy(\.isEmpty)
       places = [instance]
       day = CalendarDay(listed.date)?.number
       arrival = stated.arrivedAtMilliseconds

@@ -286,4 +286,21 @@ import Testing
     #expect(try await send(result("A1", "Hers.")) == [.unchanged])
     #expect(try await waiting().map(\.accession) == ["A2"])
   }
+
+  @Test func aResultFromTheDayOfAnErasureIsDroppedUnlessItMayBeOfAnother() async throws {
+    let stored = try await fixture.study(1, of: .anna)
+    let reply = try await fixture.site.subjectsToErase(
+      for: SubjectTarget(name: .id(stored.patientID)))
+    let now = Runtime.clock.wallMilliseconds()
+    _ = try await fixture.network.carryOut(
+      ErasureOrder(
+        subjectIDs: reply.subjectIDs, orderedAtMilliseconds: now, patients: reply.erasedPatients))
+    let today = CalendarDay(number: Int(now / 86_400_000)).text
+    func late(_ text: String) -> String { text.replacing("20260201", with: today) }
+    let outcomes = try await send(
+      late(result("A7", "Hers.")), late(result("A1", "Of her study.", of: married)))
+    #expect(outcomes == [.unchanged, .unchanged])
+    #expect(try await send(late(result("A8", "Whose?", of: married))) != [.unchanged])
+    #expect(try await waiting().isEmpty)
+  }
 }

@@ -106,6 +106,18 @@ import Testing
     #expect(answer.erased.isEmpty && answer.doubtful == [0])
   }
 
+  @Test func aResultWithHerAccessionNumberGoesUnlessItNamesAnother() async throws {
+    let hers = values(of: Self.her).with([.studyUID: "1.8.1", .accession: "A1"])
+    let order = try await erase(fixture.store(slice(1, hers)).patientID)
+    let people = [PatientAlias(), PatientAlias(id: Self.her.id, name: "Garbled"), Self.stranger]
+    let messages = people.map {
+      SpooledInstance(
+        study: ListedStudy(patient: $0, accession: "A1"), arrivedAtMilliseconds: Self.orderedAt - 1)
+    }
+    let answer = try await ask(SpoolQuestion(instances: messages, erasures: [order]))
+    #expect(answer.erased == [0, 1] && answer.doubtful == [2])
+  }
+
   @Test(arguments: 0..<3) func aNarrowerErasureLeavesHerOtherObjects(level: Int) async throws {
     let stored = try await store(1, of: Self.her)
     let order = try await erase([stored.studyID, stored.seriesID, stored.fileID][level])

@@ -191,7 +191,17 @@ struct ErasureScope: StateTable {
         barred += try rows.facts(.typed, name.id).tokens
       }
     }
-    return barred
+    return try barred + accessionTokens()
+  }
+
+  /// Returns the tokens of the covered studies' accession numbers, by which results name them.
+  private func accessionTokens() throws -> [[UInt8]] {
+    guard reachesStatements else { return [] }
+    let samples = try (namedStudies + patients.flatMap(studies(of:))).flatMap {
+      try names.objects(below: $0, samples: true)
+    }
+    // An object's first token is that of its series.
+    return try samples.compactMap { try objectTable.entry($0.objectID)?.tokens.dropFirst().first }
   }
 
   /// Returns the patients whom any kept version of these studies names.

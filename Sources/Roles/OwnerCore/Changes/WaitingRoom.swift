@@ -179,30 +179,49 @@ package struct WaitingRoom {
   }
 
   /// Returns for each message the reason with which an erasure keeps it out, if any:
-  /// `InstanceErased`, or `ErasureInDoubt` if it may be later or of somebody else.
+  /// `InstanceErased`, or `ErasureInDoubt` if it may be of somebody else.
   package func erasures(of messages: [(entry: WaitingEntry, received: Timestamp)]) async throws
     -> [Reason?]
   {
-    let rules = messages.map { entry, received -> [ErasureRule] in
+    let dated = messages.map { entry, received -> [ErasureRule] in
       let arrival = Int(received.milliseconds / 86_400_000)
       let day = min(arrival, CalendarDay(entry.change.labels[Label.date])?.number ?? arrival)
-      return entry.people.map { alias in
-        // No stored study has an empty UID, so only the patient counts.
-        ErasureRule(.stated(CalendarDay(number: day)), patient: alias, in: draft) {
-          ($0.studyID(uid: ""), nil)
-        }
-      }
+      return rules(for: entry, onDay: day)
     }
-    if rules.allSatisfy(\.isEmpty) { return rules.map { _ in nil } }
+    if dated.allSatisfy(\.isEmpty) { return dated.map { _ in nil } }
+    let accessions = messages.map { draft.naming.token(.accession, $0.entry.change.resultAccession) }
+    draft.erased.ask(for: accessions)
     try await draft.load([], .samples, typed: [KeptOut.keysRow.id])
     var verdicts: [Reason?] = []
-    for own in rules {
-      var reason: Reason?
-      for rule in own where reason != .instanceErased {
-        reason = try await rule.refusal()?.reason ?? reason
+    for index in messages.indices {
+      var verdict = try await reason(by: dated[index])
+      let isOfErasedStudy = draft.erased[accessions[index]].erasure > 0
+      if verdict == .erasureInDoubt || verdict == nil && isOfErasedStudy {
+        // On a day before all erasures, only the person decides.
+        let personal = try await reason(by: rules(for: messages[index].entry, onDay: 0))
+        if personal == .instanceErased || personal != nil && isOfErasedStudy {
+          verdict = .instanceErased
+        }
       }
-      verdicts.append(reason)
+      verdicts.append(verdict)
     }
     return verdicts
+  }
+
+  private func rules(for entry: WaitingEntry, onDay day: Int) -> [ErasureRule] {
+    entry.people.map { alias in
+      // No stored study has an empty UID, so only the patient counts.
+      ErasureRule(.stated(CalendarDay(number: day)), patient: alias, in: draft) {
+        ($0.studyID(uid: ""), nil)
+      }
+    }
+  }
+
+  private func reason(by rules: [ErasureRule]) async throws -> Reason? {
+    var reason: Reason?
+    for rule in rules where reason != .instanceErased {
+      reason = try await rule.refusal()?.reason ?? reason
+    }
+    return reason
   }
 }
