@@ -189,7 +189,9 @@ package struct WaitingRoom {
       return rules(for: entry, onDay: day)
     }
     if dated.allSatisfy(\.isEmpty) { return dated.map { _ in nil } }
-    let accessions = messages.map { draft.naming.token(.accession, $0.entry.change.resultAccession) }
+    let accessions = messages.map {
+      draft.naming.token(.accession, $0.entry.change.resultAccession)
+    }
     draft.erased.ask(for: accessions)
     try await draft.load([], .samples, typed: [KeptOut.keysRow.id])
     var verdicts: [Reason?] = []
