@@ -11,7 +11,7 @@ from cluster.lab.page.hospital import write_ct
 @pytest.mark.short
 def test_a_link_opens_its_patient_through_the_login(hospital, lab):
     folder, provider = lab.folder(), hospital.provider
-    people = [(81, "Albers^Anna", "NORTH"), (82, "Albers^Anna", "NORTH"), (83, "<b>Bo", "SOUTH")]
+    people = [(981, "Albers^Anna", "NORTH"), (982, "Albers^Anna", "NORTH"), (983, "<b>Bo", "SOUTH")]
     for number, name, issuer in people:
         write_ct(
             folder / f"{number}.dcm",
@@ -20,7 +20,7 @@ def test_a_link_opens_its_patient_through_the_login(hospital, lab):
             PatientID="EHR-7",
             PatientName=name,
             IssuerOfPatientID=issuer,
-            StudyDate=f"19{number}0304",
+            StudyDate=f"1{number}0304",
         )
     uploaded = hospital.cluster.command("upload", folder, "--wait")[-1]
     page = hospital.page(logged_in=False)
@@ -45,7 +45,7 @@ def test_a_link_opens_its_patient_through_the_login(hospital, lab):
 
     follow(anna + "&mostRecentResults=1")
     expect(page.locator(".visit h2")).to_have_text(re.compile("1982-03-04"))
-    follow("requestType=STUDY&accessionNumber=C81,C82")
+    follow("requestType=STUDY&accessionNumber=C981,C982")
     expect(page.locator(".visit")).to_have_count(2)
     follow("requestType=PATIENT&patientID=EHR-7")
     expect(page.locator(".candidate")).to_have_count(2)

@@ -40,7 +40,7 @@ export function messageSections(signal) {
 
 /** @param {string} gateway @param {AbortSignal} signal */
 function section(gateway, signal) {
-  const element = h("div");
+  const element = h("div.hl7-messages");
   let isLoading = false;
   async function load() {
     if (isLoading) return;
