@@ -11,11 +11,14 @@ struct Answers {
       /// A name that only asks for the presence of the finding before it.
       case presence
       case answer(Verdict)
+      case zero
     }
     let words: Range<Int>
     let kind: Kind
 
-    var verdict: Verdict? { if case .answer(let verdict) = kind { verdict } else { nil } }
+    var verdict: Verdict? {
+      if case .answer(let verdict) = kind { verdict } else if kind == .zero { .denied } else { nil }
+    }
   }
 
   /// Whether the last row without an answer has a column for each side of the body.
@@ -23,7 +26,6 @@ struct Answers {
 
   /// The most words of an answer.
   private static let answerWords = 6
-  private static let separators: Passage.Gap = [.colon, .question, .cell, .dash]
   private static let borders: Passage.Gap = [.colon, .cell, .dash, .comma, .line, .stop, .period]
   private static let phrases: [Language.Section] = [
     .deniesNothing, .answersYes, .answersNo, .answersNeither, .deniesAtTheEnd, .deniesPreceding,
@@ -50,7 +52,8 @@ struct Answers {
         continue
       }
       let isItem =
-        gap.contains(.comma) && !gap.contains(.line) && isBareName(field, after: listStart)
+        gap.contains(.comma) && gap.isDisjoint(with: [.line, .emptyAnswer])
+        && isBareName(field, after: listStart)
       if !isItem { finish(field, from: listStart) }
       listStart = isItem ? listStart ?? field[0].words.lowerBound : nil
       joinCell(cell, to: field)
@@ -64,8 +67,8 @@ struct Answers {
     var cells: [Cell] = []
     var start = 0
     for end in stride(from: 1, through: count, by: 1) {
-      let isBorder =
-        end == count || !passage.gaps[end].isDisjoint(with: Self.borders) && !passage.isJoined(end)
+      let gap = passage.gaps[end].subtracting(passage.continuesAbbreviation(at: end) ? .period : [])
+      let isBorder = end == count || !gap.isDisjoint(with: Self.borders) && !passage.isJoined(end)
       guard isBorder || precedesField(start..<end) else { continue }
       cells.append(Cell(words: start..<end, kind: kind(of: start..<end)))
       start = end
@@ -89,6 +92,7 @@ struct Answers {
     {
       return .presence
     }
+    if passage.isZero(words) { return .zero }
     if let verdict = verdict(of: words) { return .answer(verdict) }
     let isSide =
       passage.content(of: words).count == 1
@@ -100,9 +104,6 @@ struct Answers {
   private func verdict(of words: Range<Int>) -> Verdict? {
     let meanings = passage.meanings
     let end = words.upperBound
-    if words.count == 1, passage.words[words.lowerBound].text == "0" {
-      return words.lowerBound > 0 && meanings[words.lowerBound - 1].isFinding ? .denied : nil
-    }
     let start = words.first { !meanings[$0].isIn(.qualifiers) } ?? words.lowerBound
     guard let found = passage.phrase(at: start, before: end, in: Self.phrases) else { return nil }
     let isBare = passage.content(of: found.end..<end).allSatisfy {
@@ -125,11 +126,11 @@ struct Answers {
     let end = words.upperBound
     guard end < passage.words.count else { return false }
     let after = passage.gaps[end]
-    if after.contains(.colon) { return true }
+    if after.contains(.colon) || passage.continuesAbbreviation(at: end) { return true }
     guard after.isDisjoint(with: [.period, .stop, .paragraph]) else { return false }
     let meanings = passage.meanings
     let first = words.lowerBound
-    let isRow = first > 0 && !passage.gaps[first].isDisjoint(with: Self.separators)
+    let isRow = first > 0 && !passage.gaps[first].isDisjoint(with: .separators)
     // "Possible, left" is an answer, and "no, or minimal, effusion" is none.
     if after.contains(.comma) { return meanings[end].isConjunction || !isRow }
     if words.count > 1, meanings[end - 1].isIn(.fillers), passage.words[end - 1].range.count < 4 {
@@ -141,7 +142,7 @@ struct Answers {
     }
     let border = (end + 1..<passage.gaps.count).prefix(Self.answerWords).map { passage.gaps[$0] }
       .first { !$0.isDisjoint(with: Self.borders) }
-    let precedesRow = border?.isDisjoint(with: Self.separators) == false
+    let precedesRow = border?.isDisjoint(with: .separators) == false
     return !precedesRow && !(isRow && meanings[first - 1].isFinding)
   }
 
@@ -149,7 +150,7 @@ struct Answers {
   private func continues(_ field: [Cell], with cell: Cell) -> Bool {
     let gap = passage.gaps[cell.words.lowerBound]
     if cell.kind == .name || field[0].verdict != nil { return false }
-    let isSeparated = !gap.isDisjoint(with: Self.separators)
+    let isSeparated = !gap.isDisjoint(with: .separators)
     if !isSeparated, !gap.isDisjoint(with: [.period, .stop, .paragraph]) { return false }
     let isAnswered = field.contains { $0.verdict != nil }
     if gap.contains(.line) {
@@ -188,7 +189,12 @@ struct Answers {
   private mutating func finish(_ field: [Cell], from listStart: Int?) {
     guard let name = field.first, let last = field.last, name.verdict == nil else { return }
     let end = last.words.upperBound
-    var stated = Set(field.compactMap(\.verdict))
+    var stated = Set(field.filter { $0.kind != .zero }.compactMap(\.verdict))
+    var subject = (listStart ?? name.words.lowerBound)..<name.words.upperBound
+    if stated.isEmpty, isAllZero(field) {
+      subject = passage.measured(in: name.words)
+      if !subject.isEmpty { stated = [.denied] }
+    }
     let isUnticked =
       passage.gaps[end].contains(.emptyAnswer)
       || passage.gaps[name.words.lowerBound].contains(.emptyBox)
@@ -213,7 +219,7 @@ struct Answers {
     }
     guard isPresent else {
       let verdict: Verdict = stated == [.denied] ? .denied : .suspected
-      for at in (listStart ?? first)..<end { passage.answers[at] = verdict }
+      for at in [subject, name.words.upperBound..<end].joined() { passage.answers[at] = verdict }
       return
     }
     for (before, cell) in zip(field, field.dropFirst()) where cell.verdict ?? .affirmed != .affirmed
@@ -221,6 +227,15 @@ struct Answers {
       let start = before.kind == .side ? before.words.lowerBound : cell.words.lowerBound
       for at in start..<cell.words.upperBound { passage.answers[at] = .denied }
     }
+  }
+
+  /// Whether a field has a zero, and no other number follows as in "Nodules | 0 | 2".
+  private func isAllZero(_ field: [Cell]) -> Bool {
+    guard let last = field.last, field.contains(where: { $0.kind == .zero }) else { return false }
+    let end = last.words.upperBound
+    guard end < passage.words.count, passage.words[end].hasDigit else { return true }
+    let gap = passage.gaps[end]
+    return gap.contains(.line) || last.kind != .side && !gap.contains(.cell)
   }
 
   /// Begins a sentence with the name of a field, unless the name is the rest of a wrapped line.

@@ -87,6 +87,7 @@ private struct ClauseScanner {
       return last.end
     }
     guard let (section, next) = trigger else {
+      if opensWithDenial(at) { denial = denial ?? at }
       if denial == nil, passage.meanings[at].isIn(.alternatives) { suspectAlternatives(at) }
       state(at..<at + 1)
       if passage.meanings[at].isSuspicion { doubted.insert(at) }
@@ -260,6 +261,14 @@ private struct ClauseScanner {
     passage.gaps[at].contains(.colon) && passage.meanings[at].isIn(.deniesAtTheEnd)
       && passage.phrase(at: at, before: end, in: [.deniesNothing, .supposes, .supposesPreceding])
         == nil
+  }
+
+  /// Whether a word that mostly ends a denial begins one, as in "Neg. fracture".
+  private func opensWithDenial(_ at: Int) -> Bool {
+    let meanings = passage.meanings
+    return meanings[at].isIn(.deniesAtTheEnd) && at + 1 < end
+      && (at == start || passage.gaps[at].contains(.comma))
+      && (meanings[at].isIn(.abbreviations) || meanings[at + 1].isFinding)
   }
 
   private func followsBracket(_ at: Int) -> Bool {

@@ -27,6 +27,9 @@ struct Passage {
     static let emptyAnswer = Gap(rawValue: 16384)
     /// An empty box at the start of a line.
     static let emptyBox = Gap(rawValue: 32768)
+
+    /// What joins a name to its answer.
+    static let separators: Gap = [.colon, .question, .cell, .dash]
   }
 
   let bytes: [UInt8]
@@ -188,10 +191,12 @@ extension Passage.Gap {
     let marks = signs.filter { !$0.isWhitespace }
     let isCell = signs.contains { "|\t│".contains($0) } || signs.contains("  ")
     let dashes = marks.filter { !":|│".contains($0) }
-    if isLast {
-      let isDash = ["-", "–", "—", "−", "(-)", "∅"].contains(dashes)
-      return isEmptyBox(dashes) || isDash && (isCell || marks.first == ":") ? .emptyAnswer : []
-    }
+    let isClosed = dashes.last.map(",;.".contains) == true
+    let answer = dashes.dropLast(isClosed ? 1 : 0)
+    let isDash =
+      (1...3).contains(answer.count) && answer.allSatisfy("-–—−∅".contains) || answer == "(-)"
+    if isDash, isLast || isClosed, isCell || marks.first == ":" { return .emptyAnswer }
+    if isLast { return isEmptyBox(dashes) ? .emptyAnswer : [] }
     if marks.count > 3, marks.allSatisfy({ $0 == "." || $0 == "_" }) { return .cell }
     if isCell, !marks.contains(where: { ".,;!".contains($0) }) { return .cell }
     return marks == "=" || ["-", "–", "—"].contains(marks) && signs.count > 2 ? .dash : []

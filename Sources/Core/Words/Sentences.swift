@@ -57,7 +57,9 @@ struct Sentences {
     if !gap.isDisjoint(with: [.stop, .paragraph]) { return true }
     let outline = Outline(passage: passage)
     if outline.heading(at: at) != nil, at >= outline.heading(at: start)?.end ?? 0 { return true }
-    if gap.contains(.period), !passage.isJoined(at), !endsAbbreviation(at - 1) { return true }
+    if gap.contains(.period), !passage.isJoined(at), !passage.continuesAbbreviation(at: at) {
+      return true
+    }
     guard gap.contains(.line), gap.isDisjoint(with: [.comma, .colon]) else { return false }
     if passage.gaps[at + 1].contains(.colon) { return true }
     if passage.gaps[at - 1].contains(.colon), !last.isIn(.excludes) { return true }
@@ -75,17 +77,5 @@ struct Sentences {
     let last = passage.meanings[start..<next].last { $0.isFinding || $0.isIn(.excludes) }
     let ending = passage.gaps[(next + 1)...].first { !$0.isDisjoint(with: [.line, .period]) }
     return last?.isFinding == false && ending?.contains(.period) == true
-  }
-
-  /// Whether the period after a word ends no sentence, as in "e.g." and "V. a.".
-  private func endsAbbreviation(_ at: Int) -> Bool {
-    func isInitial(_ at: Int) -> Bool {
-      at >= 0 && passage.words[at].range.count == 1 && !passage.words[at].hasDigit
-        && passage.gaps[at + 1].contains(.period)
-    }
-    if isInitial(at), isInitial(at - 1) || isInitial(at + 1) { return true }
-    // "Kein Erguss re. Infiltrat li." has two sentences, and "kein pulm. Infiltrat" has one.
-    let mayEnd = at > 0 && passage.meanings[at - 1].isFinding && !passage.meanings[at].isConjunction
-    return passage.meanings[at].isIn(.abbreviations) && !(mayEnd && passage.isCapitalised(at + 1))
   }
 }

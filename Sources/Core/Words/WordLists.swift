@@ -17,7 +17,7 @@ public struct WordLists: Sendable {
     case findings, common, synonyms, includes
     case supposesPreceding, alternatives, recalls, presupposes, slight, normal, endings, shared
     case followsItsNoun, statesNothing, opensThePast, supposesInAWord, with, conclusions
-    case inHeadings, codes, answersYes, answersNo, answersNeither, presence
+    case inHeadings, codes, answersYes, answersNo, answersNeither, presence, zero, amounts
 
     /// The name of the section as a file writes it, such as "denies following".
     var title: String {

@@ -124,6 +124,47 @@ private let englishSite = Mutex(
   ])
   func anOpenAnswerIsNeitherAFindingNorItsAbsence(report: String) { expect(.suspected, in: report) }
 
+  @Test(arguments: [
+    "Neg. pneumothorax. Effusion.", "Neg. for pneumothorax. Pos. for effusion.",
+    "NEG. FOR PNEUMOTHORAX. EFFUSION.", "Impression: Neg. pneumothorax, pos. effusion.",
+    "Effusion. Chest: neg. for pneumothorax", "Effusion, neg. pneumothorax",
+    "Pneumothorax neg. Effusion pos.", "Pneumothorax: neg. effusion: pos.",
+    "Pneumothorax: neg. Effusion.", "No evid. of pneumothorax. Effusion.",
+    "Kein Hinw. auf Pneumothorax. Pleuraerguss links.", "Pneumothorax: o. B. Pleuraerguss: ja",
+    "Abs. de pneumothorax. Épanchement pleural.", "Neg. para neumotórax. Derrame pleural.",
+    "Pneumothorax count: 0\nEffusion: 1", "Pneumothorax size: 0.0 mm\nEffusion: 0.5 cm",
+    "Pneumothorax: 0mm. Effusion.", "Pneumothorax: zero\nEffusion", "Pneumothorax: nil\nEffusion",
+    "Pneumothorax: --\nEffusion", "Pneumothorax: -, effusion: yes", "Pneumothorax: false\nEffusion",
+    "Pneumothorax: not identified\nEffusion", "Pneumothorax Anzahl: 0\nPleuraerguss: ja",
+  ])
+  func anAbbreviationOrAZeroDeniesOnlyItsFinding(report: String) {
+    expect(.denied, in: report)
+    expect(.affirmed, on: "effusion", in: report)
+  }
+
+  @Test(arguments: [
+    "Impression: susp. pneumothorax", "Befund: V.a. Pneumothorax links.", "R/o pneumothorax.",
+    "S/p pneumothorax.", "Z.n. Pneumothorax links.", "Pneumothorax: k. A.", "Pneumothorax: n.a.",
+    "Fragl. Pneumothorax links.", "Sosp. de neumotórax.", "Pneumothorax: susp.\nEffusion: no",
+  ])
+  func anAbbreviatedDoubtStaysOne(report: String) { expect(.suspected, in: report) }
+
+  @Test func aZeroDeniesOnlyWhatItMeasures() {
+    for report in ["Hematoma, shift: 0 mm", "Hematoma with shift: 0 mm", "Hematoma\nShift: 0 mm"] {
+      expect(.affirmed, on: "hematoma", in: report)
+      expect(.denied, on: "shift", in: report)
+    }
+    for report in [
+      "Nodule growth: 0 mm", "Growth of the nodule: 0 mm", "Nodules | 0 | 2", "Nodule: 0.4 cm",
+      "Nodules: left: 0, right: 2", "Nodule | yes | 0", "Nodule density: 0 HU",
+    ] {
+      expect(.affirmed, on: "nodule", in: report)
+    }
+    expect(.denied, on: "nodule", in: "Nodule count: 0")
+    expect(.denied, on: "nodule", in: "Number of nodules: 0")
+    expect(.affirmed, on: "carcinoma", in: "Triple neg. breast carcinoma.")
+  }
+
   @Test func aRowKeepsItsCells() {
     expect(.affirmed, on: "right nodule", in: "Nodule | right upper lobe | 5 mm | no")
     expect(.affirmed, on: "left effusion", in: "Effusion | present | left")
