@@ -139,6 +139,13 @@ import Testing
     #expect(texts(labels(after: messages.reversed())) == ["Cyst."])
   }
 
+  @Test func aDocumentForAnotherOrderLeavesTheDraft() {
+    let board = document("T02", "D1", hour: 10, ["TX|R||Discussed."])
+      .replacing("\rTXA", with: "\rOBR|1||A12\rTXA")
+    let messages = [result(["TX|R||Sarcoma."], status: "P"), board]
+    #expect(texts(labels(after: messages)) == ["Sarcoma.", "Discussed."])
+  }
+
   @Test func aNoticeOfTheSignatureMakesTheDraftFinal() {
     let draft = document("T02", "D1", hour: 10, status: "PA", ["TX|R||Cyst."])
     let notice = document("T03", "D1", hour: 11)

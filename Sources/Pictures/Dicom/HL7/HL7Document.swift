@@ -115,6 +115,9 @@ struct HL7Document {
   private func describing(_ stated: HL7Order) -> HL7Order {
     var order = stated
     if order.result.accession.isEmpty { order.result.accession = fields.firstValue(15, 14) }
+    if order.result.orderNumber.isEmpty {
+      order.result.orderNumber = fields.firstValue(15, 14).printable(limit: 100)
+    }
     if !number.isEmpty {
       order.result.order = Self.id(ofDocument: number)
     } else if order.result.order.isEmpty {

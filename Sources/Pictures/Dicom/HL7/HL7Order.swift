@@ -74,6 +74,7 @@ struct HL7Order {
     result = HL7Result(
       line: fields.line, accession: fields.value(18).isEmpty ? number : fields.value(18),
       order: "\(number) \(fields.value(4))".printable(limit: 200),
+      orderNumber: number.printable(limit: 100),
       isPathology: ["SP", "CP", "PAT"].contains(fields.value(24)),
       time: reported ?? fields.time(7), patient: patient)
     status = Status(fields.value(25))

@@ -28,6 +28,8 @@ public struct HL7Result: Sendable, Equatable {
   /// What all versions of the report have in common: the number of the order and its procedure, or
   /// the number of the document.
   public var order = ""
+  /// The number of the order, which a document and a result about that order have in common.
+  public var orderNumber = ""
   /// The ``order`` of the document to which this one is an addendum, or empty.
   public var parent = ""
   public var codes: [Code] = []

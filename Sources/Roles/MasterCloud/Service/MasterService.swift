@@ -34,6 +34,8 @@ public final class MasterService: Sendable {
   let survey: RepairSurvey
   let repair: ClusterRepair
   private let foreground = ForegroundGauge()
+  private let activeUploads = ActiveSet<PendingUpload>()
+  private let activeMoves = ActiveSet<PendingMove>()
   let uploads: UploadPipeline
   let fetches: FetchPipeline
   let sweeper: Sweeper
@@ -121,8 +123,6 @@ public final class MasterService: Sendable {
     consensus = Self.makeConsensus(
       configuration, voter, state, directory: directory, validator: validator, restores: restores,
       comparison: comparison, keys: keys)
-    let activeUploads = ActiveSet<PendingUpload>()
-    let activeMoves = ActiveSet<PendingMove>()
     reader = ShadowReader(
       slaves: slaves, state: state, bad: bad, hedgeAfter: configuration.hedgeAfter, logger: logger)
     uploads = UploadPipeline(

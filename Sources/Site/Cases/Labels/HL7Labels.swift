@@ -52,6 +52,8 @@ package struct SentResult: Equatable, Sendable {
       id = ReportEdition.addendumID(of: "\(source) \(result.parent)", ownID: id)
     } else if report.isAddendum {
       id = ReportEdition.addendumID(of: id)
+    } else if result.order.hasPrefix(HL7Result.documentPrefix), !result.orderNumber.isEmpty {
+      id = ReportEdition.documentID(id, answering: result.orderNumber)
     }
     var label = Label(report: report.record, id: id)
     label.edition?.date = result.date

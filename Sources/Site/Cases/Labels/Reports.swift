@@ -106,6 +106,10 @@ extension Label {
 
 extension ReportEdition {
   private static let addendumMark = " +addendum"
+  private static let orderMark = " +order "
+
+  /// Returns the id of a document that names the number of its order.
+  static func documentID(_ id: String, answering order: String) -> String { id + orderMark + order }
 
   /// Returns the id that the addenda of a report have.
   ///
@@ -118,30 +122,32 @@ extension ReportEdition {
 
   /// The id of the report itself, also for an addendum.
   var reportID: String {
-    id.firstRange(of: Self.addendumMark).map { String(id[..<$0.lowerBound]) } ?? id
+    let mark = id.firstRange(of: Self.addendumMark) ?? id.firstRange(of: Self.orderMark)
+    return mark.map { String(id[..<$0.lowerBound]) } ?? id
   }
 
   /// What all versions have in common, even if some do not name the report that they add to.
   var ownID: String {
-    guard let mark = id.firstRange(of: Self.addendumMark), mark.upperBound < id.endIndex else {
-      return id
-    }
-    return String(id[mark.upperBound...])
+    guard let mark = id.firstRange(of: Self.addendumMark) else { return reportID }
+    return mark.upperBound < id.endIndex ? String(id[mark.upperBound...]) : id
   }
 
-  private var isDocument: Bool {
-    id.drop { $0 != " " }.hasPrefix(" " + HL7Result.documentPrefix)
+  /// Whether this is a document (MDM) for the order of a result (ORU) from the same source.
+  private func answersOrder(of result: ReportEdition) -> Bool {
+    guard let mark = id.firstRange(of: Self.orderMark) else { return false }
+    return (result.id + " ").hasPrefix("\(id.prefix { $0 != " " }) \(id[mark.upperBound...]) ")
   }
 
-  /// Whether this is the signed document (MDM) for a draft that came as a result (ORU), or the
-  /// reverse. The two have no number in common, so their study and their source must do.
+  /// Whether this is the signed document for a draft that came as a result, or the reverse.
   fileprivate func concludes(_ draft: ReportEdition) -> Bool {
     [.final, .corrected].contains(status) && draft.status == .preliminary && !precedes(draft)
-      && isDocument != draft.isDocument && !isAddendum && !draft.isAddendum
-      && id.prefix(while: { $0 != " " }) == draft.id.prefix(while: { $0 != " " })
+      && !isAddendum && !draft.isAddendum
+      && (answersOrder(of: draft) || draft.answersOrder(of: self))
   }
 
-  func adds(to report: ReportEdition) -> Bool { isAddendum && reportID == report.id }
+  func adds(to report: ReportEdition) -> Bool {
+    isAddendum && !report.isAddendum && reportID == report.reportID
+  }
 
   /// Whether this version corrects or withdraws another one. A withdrawal takes the addenda too.
   func revokes(_ other: ReportEdition) -> Bool {
