@@ -197,11 +197,17 @@ struct ErasureScope: StateTable {
   /// Returns the tokens of the covered studies' accession numbers, by which results name them.
   private func accessionTokens() throws -> [[UInt8]] {
     guard reachesStatements else { return [] }
-    let samples = try (namedStudies + patients.flatMap(studies(of:))).flatMap {
-      try names.objects(below: $0, samples: true)
+    var tokens: Set<[UInt8]> = []
+    for study in try namedStudies + patients.flatMap(studies(of:)) {
+      // One object is not enough: a PDF may lack the number. A replaced one may have a wrong one.
+      let entries = try objects(of: study).compactMap(objectTable.entry(_:))
+      let visible = entries.filter { $0.visibleFiles > 0 }
+      // An object's first token is that of its series.
+      for entry in visible.isEmpty ? entries : visible {
+        tokens.formUnion(entry.tokens.dropFirst())
+      }
     }
-    // An object's first token is that of its series.
-    return try samples.compactMap { try objectTable.entry($0.objectID)?.tokens.dropFirst().first }
+    return tokens.inOrder
   }
 
   /// Returns the patients whom any kept version of these studies names.
