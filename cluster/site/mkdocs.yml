@@ -120,6 +120,7 @@ nav:
       - docs/reference/http-api.md
       - docs/reference/python.md
       - docs/reference/conformance.md
+      - docs/reference/hl7.md
       - docs/reference/pictures.md
       - Protos/reasons.md
       - docs/terms.md

@@ -180,7 +180,7 @@ struct PDFLayout {
   }
 
   /// Returns poppler's order, unless it has a phrase before one above it with the same left edge.
-  /// That happens to headings in columns, and would put findings into the history.
+  /// Poppler does that to headings in columns, which would put findings into the history.
   private func readingOrder(cells: Set<Int>) -> [Int] {
     let placed = levels.flatMap { $0 }
     var latest: [Int: Int] = [:]

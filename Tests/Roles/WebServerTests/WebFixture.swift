@@ -67,8 +67,8 @@ final class WebFixture: Sendable {
 
   func restart() throws {
     let channels = try SiteChannels(
-      count: 1, gateway: { [unowned self] in $0 == "gateway-1" ? try? channel() : nil }
-    ) { (try channel(), try channel()) }
+      count: 1, gateway: { [unowned self] in $0 == "gateway-1" ? try? channel() : nil },
+      { (try channel(), try channel()) })
     let web = try WebContext(
       WebSettings(listen: Address(host: "127.0.0.1", port: 1), url: "https://cases.example"),
       identity: network.identity(.web, node), stateDirectory: folder.path,

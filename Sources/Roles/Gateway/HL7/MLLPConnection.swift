@@ -4,9 +4,9 @@ import RPC
 
 /// One connection of an HL7 sender. Confined to the gateway's event loop.
 ///
-/// It answers one message at a time, and does not read until that answer has left. So a sender that
-/// pipelines its messages, or never reads the answers, pins no more than one read. A connection may
-/// stay idle for any time; every other wait has a deadline.
+/// The gateway answers one message at a time, and does not read until that answer has left. So a
+/// sender that pipelines its messages, or never reads the answers, pins no more than one read. A
+/// connection may stay idle for any time; every other wait has a deadline.
 final class MLLPConnection: TransportOwner, @unchecked Sendable {
   /// What the connection waits for from its peer.
   private enum Wait: String {

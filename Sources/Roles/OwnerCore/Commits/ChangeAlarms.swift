@@ -247,7 +247,7 @@ final class ChangeAlarms: Sendable {
 
   /// Raises an alarm if files of these studies have got another patient, however few they are.
   ///
-  /// It is no alarm about loss, so that erasures need not wait.
+  /// The alarm does not count as one about loss, so that erasures need not wait.
   func noteNewPatient(of studies: [StudyID], by command: PlainRow.Command) async throws {
     guard let first = studies.first?.shortID else { return }
     let others = studies.count > 1 ? " and of \(studies.count - 1) more" : ""
