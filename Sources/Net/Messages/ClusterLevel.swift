@@ -12,6 +12,9 @@ package enum ClusterLevel {
   /// The level from which an erasure reaches the reports that a study had before it left its
   /// patient.
   package static let ofKeptStatements: UInt32 = 3
+  /// The level from which patients have announced values, and the text of a file has a status. The
+  /// programs of format 2 would drop the former, and take some of the latter for damage.
+  package static let ofHospitalRecords: UInt32 = 3
 
   /// Returns the value of the field `format` in the blocks and roots of a level. Format 1 omits it.
   package static func statedFormat(at level: UInt32) -> UInt32 { level > first ? level : 0 }

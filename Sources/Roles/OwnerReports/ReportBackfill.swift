@@ -25,6 +25,7 @@ extension Backfill {
   /// keeps the former versions under a hold.
   static let reports = Backfill(
     name: "reports", level: .patient, mark: reportMark, end: reportsExamined,
+    clusterLevel: ClusterLevel.ofHospitalRecords,
     fill: { patient, draft in
       try await MisplacedStatements(draft: draft).examine(patient)
       try await HeldReports(draft: draft).examine(patient)

@@ -35,6 +35,17 @@ import Testing
     #expect(try await fixture.fetch(first.fileID).file == original)
   }
 
+  @Test func atLevelTwoAnAnnouncementWaitsForTheUpgrade() async throws {
+    fixture.master.alter(MasterCloudMethods.lookup) { $0.level = 2 }
+    let study = try await fixture.study(1, of: .anna)
+    let refusal = await refusalOf { try await fixture.announce(.update(married)) }
+    #expect(refusal?.reason == .levelTooLow && refusal?.message.contains("admin upgrade") == true)
+    #expect(try await fixture.names(of: study) == ["100 Albers^Anna"])
+
+    fixture.master.alter(MasterCloudMethods.lookup) { _ in }
+    #expect(try await fixture.announce(.update(married)).results == [.applied])
+  }
+
   @Test func aShorterNameIsNotCompletedByFiles() async throws {
     let double = Person.anna.with([.patientName: "Albers-Conrad^Anna"])
     let study = try await fixture.study(1, of: double)

@@ -94,6 +94,23 @@ import Testing
     #expect(try await stored().map { $0.isDraft && $0.isTextOfFile } == [true])
   }
 
+  @Test func atLevelTwoAReportIsStoredAsFormatTwoAndReadAfterTheUpgrade() async throws {
+    fixture.master.alter(MasterCloudMethods.lookup) { $0.level = 2 }
+    var draft = report("Osteosarcoma.")
+    draft.set(DicomTag(0x0040, 0xA493, .cs), "UNVERIFIED")
+    let document = try await fixture.store(draft)
+    func statuses() async throws -> [ReportStatus] {
+      let labels = try await fixture.listed(.id(document.fileID))[0].metadata?.labels ?? []
+      return labels.compactMap { $0.edition?.status }
+    }
+    #expect(await refusalOf { try await fixture.pass("reports") }?.reason == .levelTooLow)
+    #expect(try await statuses() == [.ofFile])
+
+    fixture.master.alter(MasterCloudMethods.lookup) { _ in }
+    try await fixture.pass("reports")
+    #expect(try await statuses() == [.preliminary])
+  }
+
   private func read(document file: String) async throws -> DocumentText {
     let call = try await fixture.client.open(
       ImageOwnerMethods.readDocument, CallOptions(timeout: .seconds(300)))

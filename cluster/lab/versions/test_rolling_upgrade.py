@@ -109,7 +109,8 @@ class People:
 
 def state(cluster, master):
     path = cluster.folder / "state" / master / "state.sqlite"
-    local = ('INSERT INTO "outbox"', 'INSERT INTO "block_checksums"')
+    tables = ("outbox", "block_checksums", "replaced_files", "replaced_count")
+    local = tuple(f'INSERT INTO "{table}"' for table in tables)
     with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as database:
         return sorted(line for line in database.iterdump() if not line.startswith(local))
 

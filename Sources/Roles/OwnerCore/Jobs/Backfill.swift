@@ -13,6 +13,7 @@ package struct Backfill: Sendable {
   /// For a job that only older formats need: the row that says that all subjects are done. New
   /// subjects then get no mark.
   private let end: PlainRow?
+  private let clusterLevel: UInt32
   private let pending: (@Sendable (Owner) async throws -> [Subject])?
   private let prepare: (@Sendable ([Subject], Owner) async throws -> Void)?
   private let fill: @Sendable (Subject, Draft) async throws -> Void
@@ -20,11 +21,14 @@ package struct Backfill: Sendable {
   /// - Parameters:
   ///   - level: the level of the subjects: patient or series.
   ///   - mark: the token that a row has when its parent is done.
+  ///   - clusterLevel: the level that the job waits for. Below it, older programs may still store
+  ///     what the job would have to convert.
   ///   - fill: drafts the rows for one subject, of which the draft has all objects.
   ///   - prepare: the work on some subjects that needs commits of its own. It is done before their
   ///     rows are drafted, and may be repeated.
   package init(
     name: String, level: SubjectLevel, mark: [UInt8], end: PlainRow? = nil,
+    clusterLevel: UInt32 = ClusterLevel.ofTypedRows,
     fill: @escaping @Sendable (Subject, Draft) async throws -> Void,
     prepare: (@Sendable ([Subject], Owner) async throws -> Void)? = nil
   ) {
@@ -33,6 +37,7 @@ package struct Backfill: Sendable {
     self.mark = mark
     self.end = end
     self.fill = fill
+    self.clusterLevel = clusterLevel
     self.prepare = prepare
     pending = nil
   }
@@ -50,6 +55,7 @@ package struct Backfill: Sendable {
     self.end = end
     self.pending = pending
     self.fill = fill
+    clusterLevel = ClusterLevel.ofTypedRows
     prepare = nil
   }
 
@@ -61,6 +67,7 @@ package struct Backfill: Sendable {
       version: { try await owner.versionOfRows() },
       completed: { try await writeEnd(at: owner) },
       page: { position -> JobPage<Subject> in
+        try await owner.rows.requireLevel(clusterLevel, for: "this job", .background())
         if position.isEmpty, try await hasEnded(at: owner) { return JobPage([]) }
         if let pending { return JobPage(try await pending(owner)) }
         let page = try await owner.subjects(of: level, lacking: mark, after: position)

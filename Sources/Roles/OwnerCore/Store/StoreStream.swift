@@ -227,11 +227,16 @@ struct StoreStream: Sendable {
         isSynthetic: owner.takesSynthetic)
     }
     // Inflating takes seconds, and the shared threads must stay free for other uploads.
-    let result =
+    var result =
       file.isDeflated
       ? try await owner.inflating.run(for: caller) { try await blocking(prepared) } : try prepared()
     guard !slot.header.onlyIntact || result.metadata.damage.isEmpty else {
       throw RPCError(.damagedObject, "the object is damaged: \(result.metadata.damage)")
+    }
+    if result.hasReport,
+      try await !owner.rows.hasLevel(ClusterLevel.ofHospitalRecords, call.context)
+    {
+      result.leaveReportForUpgrade()
     }
     return result
   }

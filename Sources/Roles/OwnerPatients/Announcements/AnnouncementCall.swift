@@ -29,6 +29,8 @@ struct AnnouncementCall {
     guard request.announcements.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call takes at most \(RowLimits.targets) announcements")
     }
+    try await owner.rows.requireLevel(
+      ClusterLevel.ofHospitalRecords, for: "an announced change of a patient", context)
     let now = Runtime.clock.wallTime()
     var call = Self(
       isPreview: isPreview,

@@ -235,6 +235,15 @@ public struct PreparedFile: Sendable {
     }
   }
 
+  /// Whether the file is a structured report or a PDF with a report.
+  package var hasReport: Bool { metadata.labels.contains(where: \.isTextOfFile) }
+
+  /// Gives the file's report the status of format 2, so that a job reads it after the upgrade.
+  package mutating func leaveReportForUpgrade() {
+    guard let at = metadata.labels.firstIndex(where: \.isTextOfFile) else { return }
+    description.identity?.metadata?.labels[at].edition?.status = .ofFile
+  }
+
   /// Makes a form the file's content.
   ///
   /// - Parameter digest: the SHA-256 of the form.

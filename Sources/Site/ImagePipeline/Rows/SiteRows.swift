@@ -8,7 +8,7 @@ public struct SiteRows: Sendable {
   private let site: String
   private let keys: KeySource
   private let master: ServiceClient
-  private let hasLevel = Locked(false)
+  private let knownLevel = Locked(ClusterLevel.first)
 
   /// The size limit of one answer, which bounds the memory that a master can take.
   private static let maximumBytes = 512 << 20
@@ -25,15 +25,28 @@ public struct SiteRows: Sendable {
   /// - Parameter role: this daemon's role. Only an owner may make a lookup, which is cheaper than
   ///   the cluster's status.
   public func requireLevel(as role: Role = .imageOwner, _ context: CallContext) async throws {
-    if hasLevel.withLock({ $0 }) { return }
-    let level = try await self.level(as: role, context)
-    guard level >= ClusterLevel.ofTypedRows else {
-      throw RPCError(
-        .levelTooLow,
-        "the cluster is at level \(level), where this version only reads; install it on all"
-          + " machines, then run 'sfmedir admin upgrade'")
-    }
-    hasLevel.withLock { $0 = true }
+    if try await hasLevel(ClusterLevel.ofTypedRows, as: role, context) { return }
+    throw RPCError(
+      .levelTooLow,
+      "the cluster is at level \(ClusterLevel.first), where this version only reads; install it on"
+        + " all machines, then run 'sfmedir admin upgrade'")
+  }
+
+  /// Throws `LevelTooLow` while the cluster is below the level that some work of an owner needs.
+  package func requireLevel(_ level: UInt32, for work: String, _ context: CallContext) async throws
+  {
+    if try await hasLevel(level, context) { return }
+    throw RPCError(.levelTooLow, "\(work) needs level \(level); run 'sfmedir admin upgrade'")
+  }
+
+  /// Whether the cluster has reached a level. Once it has, the method makes no call.
+  package func hasLevel(_ needed: UInt32, as role: Role = .imageOwner, _ context: CallContext)
+    async throws -> Bool
+  {
+    if knownLevel.withLock({ $0 }) >= needed { return true }
+    let present = try await level(as: role, context)
+    knownLevel.withLock { $0 = max($0, present) }
+    return present >= needed
   }
 
   /// Asks the leader for the cluster's level.
