@@ -108,7 +108,7 @@ def test_documents_results_and_announcements_outlast_the_upgrade(lab: Lab, relea
     assert found("--text", "pneumothorax") == []
     assert "SR1" in found("--text", "no pneumothorax")
     assert found("--text", "hepatitis") == ["A1"]
-    wait_for("the new name", lambda: found("--patient-name", "Conrad*") == ["A1"])
+    wait_for("the new name", lambda: found("--find", "Conrad") == ["A1"])
 
     upload(scan_of(BERND, "B1"))
     wait_for("the waiting result", lambda: found("--text", "hernia") == ["B1"])
