@@ -20,7 +20,9 @@ extension PatientRecord: TypedValue {
     // Other values under the same Patient ID are no news about ids.
     let stayingID = changed.isEmpty ? nil : before.aliases.first?.id
     func ids(_ aliases: [PatientAlias]) -> String {
-      aliases.filter { $0.id != stayingID || $0.id != after.aliases.first?.id }
+      var seen: Set<String> = []
+      return aliases.filter { $0.id != stayingID || $0.id != after.aliases.first?.id }
+        .filter { seen.insert($0.id).inserted }
         .map { $0.id.isEmpty ? "(no id)" : $0.id }.joined(separator: ", ")
     }
     let lists = [

@@ -247,13 +247,36 @@ private func digest(_ study: UInt8) -> [UInt8] { Array(repeating: study, count: 
     #expect(plans.allSatisfy { $0.request(as: command)?.subjects.count == 1 })
   }
 
-  @Test func theAnnouncedSurvivorOfADoubtedMergeComesFirst() {
-    let reports = zip([UInt8(1), 2], [anna, bernd]).map { number, alias in
+  private func doubtedPair() -> [NamedPatient] {
+    zip([UInt8(1), 2], [anna, bernd]).map { number, alias in
       let doubt = PatientDoubt(
         reason: .announcedConflict, otherPatient: patientID(3 - number), announced: bernd)
-      return PatientReport(
-        patientID: patientID(number), record: PatientRecord(aliases: [alias], doubts: [doubt]))
+      return NamedPatient(
+        PatientReport(
+          patientID: patientID(number), record: PatientRecord(aliases: [alias], doubts: [doubt]),
+          studies: [PatientStudy(studyID: studyID(number), stated: alias)]))
     }
+  }
+
+  @Test func aMergeShowsTheAnnouncedValuesThatItGives() {
+    #expect(PatientPlan(merging: doubtedPair()).text.hasSuffix("(\(bernd.text))."))
+  }
+
+  @Test(arguments: [PatientAct.acceptStatements, .rejectStatements])
+  func anAnswerForOnePatientOfAPairNamesTheRightDecisions(answer: PatientAct) {
+    let error = #expect(throws: RPCError.self) {
+      try PatientPlan(answering: [doubtedPair()[0]], with: answer)
+    }
+    #expect(error?.message.contains("about two patients; merge") == true)
+  }
+
+  @Test func theErasureOfAPatientWithoutStudiesMayKeepStudiesOut() {
+    #expect(PatientSheet.causeOfEmptyErasure(of: [patientID(1)]).contains("a waiting message"))
+    #expect(PatientSheet.causeOfEmptyErasure(of: [studyID(1)]).hasSuffix("are not kept out"))
+  }
+
+  @Test func theAnnouncedSurvivorOfADoubtedMergeComesFirst() {
+    let reports = doubtedPair().map(\.report)
     #expect(OpenDoubt.all(in: reports).map(\.namesToMerge) == [[patientID(2), patientID(1)]])
   }
 }

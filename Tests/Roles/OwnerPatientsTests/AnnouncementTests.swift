@@ -188,6 +188,15 @@ import Testing
     #expect(try await fixture.parents(of: studies) == own)
   }
 
+  @Test func theHistoryNamesANewIDOnce() {
+    let own = PatientAlias(id: "100", name: "Albers^Anna")
+    let others = ["Brandt^Berta", "Conrad^Carla"].map { PatientAlias(id: "200", name: $0) }
+    let change = PatientRecord.change(
+      from: PatientRecord(aliases: [own]), to: PatientRecord(aliases: [own] + others), by: .identify
+    )
+    #expect(change == "got the alias 200")
+  }
+
   @Test func theEndedRecordOfAnEmergencyJoinsButRenamesNobody() async throws {
     try await fixture.study(1, of: emergency)
     let known = try await fixture.study(2, of: .bernd)

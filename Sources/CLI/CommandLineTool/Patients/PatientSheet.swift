@@ -138,11 +138,7 @@ struct PatientSheet {
             + "A legal hold on such a version refuses the whole erasure.\n")
       }
     }
-    if shares.isEmpty {
-      return warn(
-        "nothing with these ids is stored at your site, so other studies of these patients are not"
-          + " kept out")
-    }
+    if shares.isEmpty { return warn(Self.causeOfEmptyErasure(of: ids)) }
     output.print("The erasure takes these studies for good, with removed and replaced copies:\n")
     for share in shares {
       output.emit(JSONObject(type: "erased_patient", share.json))
@@ -152,6 +148,16 @@ struct PatientSheet {
         output.print("  Not erased: \(count) of this patient.\n")
       }
     }
+  }
+
+  /// Says why an erasure shows no study, and whether it keeps studies out.
+  static func causeOfEmptyErasure(of ids: [[UInt8]]) -> String {
+    guard ids.contains(where: { Subject($0)?.level == .patient }) else {
+      return "nothing with these ids is stored at your site, so other studies of these patients"
+        + " are not kept out"
+    }
+    return "they have no study at your site. Their earlier studies are kept out only if a waiting"
+      + " message, a report or a former version names them"
   }
 
   func warn(_ cause: String) {

@@ -85,6 +85,7 @@ package struct PatientPlan: Sendable {
       studies = []
       return
     }
+    if answer != .confirmStudies { try Self.refuseProposedMerge(of: named) }
     act = answer
     let ids = try Self.studies(of: named)
     studies = ids
@@ -95,6 +96,21 @@ package struct PatientPlan: Sendable {
         throw RPCError(
           .invalidArgument, "answer the doubt about \(study.studyID.shownDigits) with \(names)")
       }
+    }
+  }
+
+  /// Throws if the only question about a named patient is a proposed merge, which "accept" or
+  /// "reject" would leave open.
+  private static func refuseProposedMerge(of named: [NamedPatient]) throws(RPCError) {
+    for name in named where name.studies.isEmpty && !name.hasDoubtedChange {
+      guard name.report.studies.allSatisfy({ $0.doubts.isEmpty }),
+        let doubt = name.report.record?.doubts.first(where: { !$0.otherPatient.isEmpty })
+      else { continue }
+      let (own, other) = (name.report.patientID.shownDigits, doubt.otherPatient.shownDigits)
+      throw RPCError(
+        .invalidArgument,
+        "this doubt is about two patients; merge \(own) and \(other) if they are one person, or"
+          + " else split them")
     }
   }
 
@@ -131,6 +147,14 @@ package struct PatientPlan: Sendable {
     return patients.contains { strangers.contains($0.patientID) }
   }
 
+  /// The values that a merge gives the person, if the hospital has announced it.
+  private var announcedValues: PatientAlias? {
+    let ids = patients.map(\.patientID)
+    let doubts = patients.first?.record?.doubts ?? []
+    let values = doubts.filter { ids.contains($0.otherPatient) }.compactMap(\.announced)
+    return values.last { value in patients.contains { $0.presentAlias.id == value.id } }
+  }
+
   /// Whether one of the studies has a doubt that the act answers.
   private var answersDoubt: Bool {
     patients.flatMap(\.studies).contains { study in
@@ -145,7 +169,8 @@ package struct PatientPlan: Sendable {
     switch act {
     case .merge where patients.count == 1: return "These are one patient already: \(first)."
     case .merge:
-      return "These \(patients.count) patients are one person: \(first)."
+      let person = announcedValues.map { "\(patients[0].patientID.shownDigits) (\($0.text))" }
+      return "These \(patients.count) patients are one person: \(person ?? first)."
         + (wereToldApart ? " This overrules the decision that they are different people." : "")
     case .split: return "A new patient gets \(counted) of \(patients[0].patientID.shownDigits)."
     case .move where patients.count == 1: return "The patient \(first) has \(counted) already."
