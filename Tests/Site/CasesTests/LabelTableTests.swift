@@ -129,6 +129,17 @@ import Testing
     #expect(error?.rule.hasPrefix("a report may have") == true)
   }
 
+  @Test func aTitleAboveMessagesFailsAlone() throws {
+    let message = "MSH|^~\\&|||||20260305||ORU^R01|1|P|2.5\rOBR|1||A1\rOBX|1|TX|x||Cyst.||||||F"
+    let rows = try file("Results of March\n\n" + message).rows
+    #expect(rows.map { $0.labels[Label.report] } == [nil, "Cyst."])
+    guard case .malformed(let rule) = rows[0].message?.content else {
+      Issue.record("the title is not refused")
+      return
+    }
+    #expect(rule.contains("MSH"))
+  }
+
   @Test func aRowOfAnExportMustBeWhole() {
     let text = "sha256,level,key,value,frame,box\n\(sha256([]).hex),file,k\n"
     #expect(refusal(text).hasPrefix("2: the row has 3 cells"))

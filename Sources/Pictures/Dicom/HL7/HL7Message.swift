@@ -83,8 +83,11 @@ public struct HL7Message: Sendable, Equatable {
       patients: reader.patients)
   }
 
-  /// Whether a file begins like HL7 v2.
+  /// Whether a file begins like HL7 v2, or does so below a title.
   public static func areIn(_ file: [UInt8]) -> Bool {
+    // After a quotation mark, the message may be in a cell of a table.
+    let lines = file.prefix(1024).prefix { $0 != 0x22 }.split { [0x0A, 0x0B, 0x0D].contains($0) }
+    if lines.contains(where: { $0.starts(with: "MSH|^~\\&".utf8) }) { return true }
     // Zero bytes are the other halves of UTF-16.
     let text = file.dropFirst(PlainText.byteOrderMark(of: file)?.count ?? 0)
     let start = text.drop { $0 <= 0x20 }.prefix(10).filter { $0 != 0 }
