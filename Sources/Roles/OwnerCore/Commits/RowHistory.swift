@@ -217,7 +217,9 @@ package enum RowField: Hashable {
     }
     switch self {
     case .label(let key):
-      return change(key) { labels(in: $0).shownValues.cut(to: 120) }
+      return change(key) {
+        String(labels(in: $0).shownValues.cut(to: 120).map { $0.isNewline ? " " : $0 })
+      }
     case .parent:
       let isNamed = before?.content.patient != after.content.patient
       return change(after.name.kind == .study ? "patient" : "study") {
