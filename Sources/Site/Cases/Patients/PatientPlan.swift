@@ -106,7 +106,8 @@ package struct PatientPlan: Sendable {
       guard name.report.studies.allSatisfy({ $0.doubts.isEmpty }),
         let doubt = name.report.record?.doubts.first(where: { !$0.otherPatient.isEmpty })
       else { continue }
-      let (own, other) = (name.report.patientID.shownDigits, doubt.otherPatient.shownDigits)
+      let own = name.report.patientID.shownDigits
+      let other = doubt.otherPatient.shownDigits
       throw RPCError(
         .invalidArgument,
         "this doubt is about two patients; merge \(own) and \(other) if they are one person, or"
