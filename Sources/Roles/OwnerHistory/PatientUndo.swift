@@ -44,7 +44,7 @@ extension PatientRegister {
         }
         let endsMerge = former?.formerIDs != record.formerIDs
         if !endsMerge, !strays.isEmpty, strays.count == studies.count, strays.splits.isEmpty {
-          // The PACS has corrected all studies since, so there is nobody to split them from.
+          // The PACS has since corrected all studies, so a split would leave the patient none.
           try await read(&strays)
           edit(id) { record in
             for stray in strays.reversed() { record.add(stray.alias, isPresent: true) }
